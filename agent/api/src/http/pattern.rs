@@ -1,7 +1,5 @@
 //! The paths of a route: `/v1/status/leader`, `/v1/kv/{key}`, `/v1/query/{id}/execute`. An id may contain slashes.
 
-use super::properties::{self, Property};
-
 /// A path, or a family of paths. Parsed from a template at compile time, so that a mistake in it stops the build.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pattern {
@@ -10,16 +8,10 @@ pub struct Pattern {
     prefix: &'static str,
     id: Option<&'static str>,
     suffix: &'static str,
-    /// The properties of the route.
-    pub(super) properties: Option<&'static [Property]>,
 }
 
 impl Pattern {
     pub(crate) const fn new(template: &'static str) -> Self {
-        Self::with_properties(template, properties::of(template))
-    }
-
-    const fn with_properties(template: &'static str, properties: Option<&'static [Property]>) -> Self {
         let bytes = template.as_bytes();
         let mut open = bytes.len();
         let mut close = bytes.len();
@@ -32,14 +24,15 @@ impl Pattern {
             }
             at += 1;
         }
+
         if open == bytes.len() {
             assert!(bytes[bytes.len() - 1] != b'/', "what follows the last slash needs a name, as in /v1/kv/{{key}}");
-            return Self { template, prefix: template, id: None, suffix: "", properties };
+            return Self { template, prefix: template, id: None, suffix: "" };
         }
         let (prefix, rest) = template.split_at(open);
         let (id, suffix) = rest.split_at(close - open);
         assert!(bytes[open - 1] == b'/', "an id begins after a slash");
-        Self { template, prefix, id: Some(id.split_at(1).1), suffix: suffix.split_at(1).1, properties }
+        Self { template, prefix, id: Some(id.split_at(1).1), suffix: suffix.split_at(1).1 }
     }
 
     /// As written, which is also OpenAPI's notation.
@@ -72,15 +65,6 @@ impl Pattern {
     /// If several patterns match a path, the one with the highest weight is used.
     pub(super) const fn weight(&self) -> (bool, usize, usize) {
         (self.id.is_none(), self.prefix.len(), self.suffix.len())
-    }
-}
-
-impl Property {
-    /// For a request whose route is not at hand. It searches all paths.
-    pub fn applies_to(self, path: &str) -> bool {
-        properties::TABLE.iter().any(|&(template, row)| {
-            row.contains(&self) && Pattern::with_properties(template, Some(row)).id_in(path).is_some()
-        })
     }
 }
 

@@ -20,6 +20,7 @@ pub struct Route {
     pub permission: Permission,
     pub body: Body,
     pub served_by: ServedBy,
+    pub properties: &'static [Property],
     pub handler: Handler,
     pub doc: Doc,
 }
@@ -122,16 +123,14 @@ impl Entry {
     ) -> Route {
         let Self { method, pattern, permission, body, served_by, handler } = self;
         let doc = Doc { summary, params, body: None, body_required: false, answers, others: &[] };
-        let pattern = Pattern::new(pattern);
-        assert!(pattern.properties.is_some(), "add a row for this route to properties.rs");
-        Route { method, pattern, permission, body, served_by, handler, doc }
+        Route { method, pattern: Pattern::new(pattern), permission, body, served_by, properties: &[], handler, doc }
     }
 }
 
 impl Route {
     #[doc(hidden)]
     pub fn has(&self, property: Property) -> bool {
-        self.pattern.properties.is_some_and(|properties| properties.contains(&property))
+        self.properties.contains(&property)
     }
 
     /// Whether it changes nothing.
@@ -143,6 +142,11 @@ impl Route {
     /// Whether a refusal tells the index of the catalog, as in Consul.
     pub(super) fn tells_index(&self) -> bool {
         self.method == Method::Get && self.served_by == ServedBy::Catalog && !self.has(Property::NoIndex)
+    }
+
+    /// Sets how the request path treats it.
+    pub(super) const fn with(self, properties: &'static [Property]) -> Self {
+        Self { properties, ..self }
     }
 
     /// Adds a required body.

@@ -2,8 +2,8 @@
 //! `/v1/openapi.json` and the permission that a request needs are all derived from it.
 //!
 //! A route names its method, path, permission, kind of body and handler, and whether the agent or the servers serve it.
-//! It also carries its description for the OpenAPI document. The table never executes a request: a handler returns a
-//! `Plan`, which `lictor-dispatch` executes.
+//! It also carries its properties, and its description for the OpenAPI document. The table never executes a request: a
+//! handler returns a `Plan`, which `lictor-dispatch` executes.
 //!
 //! Each subject's file, such as `kv.rs`, lists its routes with the constructors of `entries.rs` and the shared response
 //! descriptions of `responses.rs`. This file joins the lists into `ROUTES` at compile time, and `find.rs` matches a
@@ -25,10 +25,11 @@ mod responses;
 mod ui;
 mod upgrade;
 
-pub use find::{Found, body, find, plan};
+pub use find::{Found, body, find, has_property, plan};
 
 use super::openapi::document::document;
 use super::openapi::one;
+use super::properties::Property::{AnyId, NoIndex, Repeatable, SharedPort, Urgent};
 use super::route::{Body, Permission, Route, ServedBy};
 use super::{Context, pretty, shared, watch, wire};
 use crate::call::{Call, Method, Plan, Reply};
@@ -74,9 +75,12 @@ const OPENAPI: Route = entries::get("/v1/openapi.json", Permission::Open, Served
 
 /// What a shared port makes of the requests for services and checks. Clients never name these, so [`ROUTES`] omits them.
 pub(super) static SHARED_ROUTES: &[Route] = &[
-    entries::get("/v1/shared/read/{path}", Permission::Filtered, ServedBy::Catalog, serve_shared).says("", &[], &[]),
+    entries::get("/v1/shared/read/{path}", Permission::Filtered, ServedBy::Catalog, serve_shared)
+        .says("", &[], &[])
+        .with(&[NoIndex, SharedPort]),
     entries::catalog_write(Method::Put, "/v1/shared/write/{path}", Permission::Filtered, Body::Json, serve_shared)
-        .says("", &[], &[]),
+        .says("", &[], &[])
+        .with(&[Repeatable, AnyId, Urgent, SharedPort]),
 ];
 
 fn serve_shared(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {

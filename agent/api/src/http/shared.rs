@@ -25,7 +25,6 @@ use std::sync::Arc;
 const AGENT: &str = "/v1/agent/";
 const READS: &str = "/v1/shared/read/";
 const WRITES: &str = "/v1/shared/write/";
-const CREATE_SESSION: &str = "/v1/session/create";
 /// Tells the leader at which kind of port a request has arrived.
 const AT_SHARED_PORT: &str = "x-lictor-shared-port";
 const HISTORY: &str = "/v1/agent/check/history/{check}";
@@ -79,7 +78,7 @@ pub fn rewrite(route: &Route, call: &Call) -> Result<Option<Call>, Reply> {
     if route.pattern.template() == HISTORY && !call.params.has("node") {
         return Ok(Some(with_param(call, "node", SHARED_NODE)));
     }
-    if route.pattern.template() == CREATE_SESSION {
+    if route.has(Property::CreatesSession) {
         return Ok(Some(with_param(call, AT_SHARED_PORT, "")));
     }
     if !route.has(Property::Registration) {

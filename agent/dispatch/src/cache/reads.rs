@@ -325,6 +325,7 @@ impl<'a, H: Host> CacheableRead<'a, H> {
             now: host.now(),
             unix_ms: host.unix_ms(),
             speaker: &host.resolver().anyone(),
+            properties: request.route.properties,
         };
         let Ok(Plan::Read(read)) = (request.route.handler)(&context, request.call, &request.rest) else { return None };
         let (name, scope): (_, fn(String) -> Scope) = match &read.subject {

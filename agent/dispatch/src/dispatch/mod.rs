@@ -55,6 +55,7 @@ use lictor_base::time::format_duration;
 use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
 use read::read;
+use std::borrow::Cow;
 use std::sync::Arc;
 use write::{act, write};
 
@@ -62,7 +63,6 @@ use write::{act, write};
 const FORWARDED_TRANSACTION_MAX: usize = 16 << 20;
 /// Maximum size of the result of a read in a batch, in bytes.
 const BATCHED_RESULT_MAX: usize = 1 << 20;
-const CREATE_SESSION: &str = "/v1/session/create";
 const NEEDS_GOSSIP: &str = "This endpoint needs gossip, and this agent has disable_gossip: use a server instead";
 const NOT_FORWARDED: &str = "Permission denied: an agent serves this endpoint only on its own HTTP ports";
 
@@ -75,16 +75,28 @@ pub async fn is_route_authorized<H: Host>(host: &H, call: &Call) -> bool {
 
 /// Responds to a request from a client of this agent, and returns its route.
 pub async fn serve<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static Route>) {
-    if call.path == troubles::PATH && call.method == Method::Get {
+    let (route, rest) = match routes::find(host.facts(), call) {
+        Found::Route(route, rest) => (route, rest),
+        Found::Answer(reply) => return (reply, None),
+    };
+
+    if route.has(Property::SharedPort) {
+        return (answer::not_found(&call.path), None);
+    }
+    if route.has(Property::NeedsGossip) && host.facts().config.disable_gossip {
+        return (Reply::text(400, NEEDS_GOSSIP), Some(route));
+    }
+    if route.has(Property::Troubles) {
         // Boxed, so that it does not make every waiting query larger.
         return Box::pin(troubles::complete(host, host.state().conditions(), call)).await;
     }
-    if call.path == CREATE_SESSION
+    if route.has(Property::CreatesSession)
         && let Err(reason) = Box::pin(reboot::completion(host)).await
     {
         return (refusal(host, reason), None);
     }
-    serve_route(host, call).await
+
+    (serve_route(host, call, route, rest).await, Some(route))
 }
 
 /// As [`serve`], for a client of a shared port. Boxed, so that it does not make the queries that wait at other ports
@@ -110,29 +122,21 @@ async fn rewrite_and_serve<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'s
     (dispatch(host, &request).await.unwrap_or_else(|reason| refusal(host, reason)), Some(route))
 }
 
-async fn serve_route<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static Route>) {
-    match routes::find(host.facts(), call) {
-        Found::Answer(reply) => (reply, None),
-        Found::Route(route, _) if route.has(Property::SharedPort) => (answer::not_found(&call.path), None),
-        Found::Route(route, _) if route.has(Property::NeedsGossip) && !host.facts().config.gossips() => {
-            (Reply::text(400, NEEDS_GOSSIP), Some(route))
-        }
-        Found::Route(route, rest) => {
-            let switched = call.params.without_false_switches().map(|params| Box::new(Call { params, ..call.clone() }));
-            let call = switched.as_deref().unwrap_or(call);
-            let uncached = without_disabled_cache(host, call);
-            let call = uncached.as_deref().unwrap_or(call);
-            let stale = with_discovery_max_stale(host, route, call);
-            let call = stale.as_deref().unwrap_or(call);
-            let rewritten = wan::rewritten(host, route, call);
-            let request = RequestContext::new(host, rewritten.as_deref().unwrap_or(call), route, rest);
-            let reply = match request.over_rate(host) {
-                Some(refusal) => refusal,
-                None => dispatch(host, &request).await.unwrap_or_else(|reason| refusal(host, reason)),
-            };
-            (translate::translated(host, route, call, reply), Some(route))
-        }
-    }
+async fn serve_route<H: Host>(host: &H, call: &Call, route: &'static Route, rest: Cow<'_, str>) -> Reply {
+    let switched = call.params.without_false_switches().map(|params| Box::new(Call { params, ..call.clone() }));
+    let call = switched.as_deref().unwrap_or(call);
+    let uncached = without_disabled_cache(host, call);
+    let call = uncached.as_deref().unwrap_or(call);
+    let stale = with_discovery_max_stale(host, route, call);
+    let call = stale.as_deref().unwrap_or(call);
+    let rewritten = wan::rewritten(host, route, call);
+
+    let request = RequestContext::new(host, rewritten.as_deref().unwrap_or(call), route, rest);
+    let reply = match request.over_rate(host) {
+        Some(refusal) => refusal,
+        None => dispatch(host, &request).await.unwrap_or_else(|reason| refusal(host, reason)),
+    };
+    translate::translated(host, route, call, reply)
 }
 
 /// The request without `?cached`, if it has that and `http_config.use_cache` is off.
@@ -146,7 +150,7 @@ fn without_disabled_cache<H: Host>(host: &H, call: &Call) -> Option<Box<Call>> {
 /// The request with `?max_stale` added, if `discovery_max_stale` applies to it.
 fn with_discovery_max_stale<H: Host>(host: &H, route: &Route, call: &Call) -> Option<Box<Call>> {
     let max = host.facts().config.http_config.discovery_max_stale;
-    let is_discovery = call.method == Method::Get && route.has(Property::Discovery) && call.path != troubles::PATH;
+    let is_discovery = call.method == Method::Get && route.has(Property::Discovery) && !route.has(Property::Troubles);
     let has_mode = || ["stale", "max_stale", "cached", "leader", "consistent"].iter().any(|name| call.params.has(name));
     if max.is_zero() || !is_discovery || has_mode() {
         return None;

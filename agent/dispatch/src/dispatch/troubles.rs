@@ -14,6 +14,7 @@ use lictor_api::conditions::{self, Active, Conditions, is_public, no_leader};
 use lictor_api::http::answer::Freshness;
 use lictor_api::http::meta::{KNOWN_LEADER, ResponseKind, ResponseMeta};
 use lictor_api::http::route::Route;
+use lictor_api::http::routes::{self, Found};
 use lictor_api::http::wire::{self, WireTrouble};
 use lictor_api::http::{self, Context, reports};
 use lictor_catalog::acl::{Access, RecordingAuthorizer, Resource};
@@ -43,7 +44,7 @@ pub(super) async fn complete<H: Host>(
     let call = &Call { gzip: false, ..call.clone() };
     let is_remote = http::options::remote_datacenter(host.facts(), call).is_some();
     let (reply, route) = if is_remote {
-        let (reply, route) = serve_route(host, call).await;
+        let (reply, route) = serve_plainly(host, call).await;
         (Some(reply), route)
     } else {
         read(host, call).await
@@ -88,6 +89,14 @@ pub(super) async fn complete<H: Host>(
     (reply.body(wire::shown(&troubles, http::pretty(host.facts(), call))), route)
 }
 
+/// Serves a read without the troubles that [`complete`] adds.
+async fn serve_plainly<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static Route>) {
+    match routes::find(host.facts(), call) {
+        Found::Route(route, rest) => (serve_route(host, call, route, rest).await, Some(route)),
+        Found::Answer(reply) => (reply, None),
+    }
+}
+
 /// The list that the leader would give to a token that may read everything. `active`: its own conditions.
 pub fn at_leader(context: &Context<'_>, active: &[Active]) -> Vec<WireTrouble> {
     let Context { view, local, facts, .. } = context;
@@ -118,11 +127,11 @@ async fn read<H: Host>(host: &H, call: &Call) -> (Option<Reply>, Option<&'static
     let is_strict = params.has("consistent");
     let has_leader = if config.server { view.leader.is_some() } else { !servers::addresses(host).is_empty() };
     let has_state = if config.server { view.caught_up || has_leader } else { has_leader };
-    let within = async |timeout, call| with_timeout(host, timeout, Box::pin(serve_route(host, call))).await;
+    let within = async |timeout, call| with_timeout(host, timeout, Box::pin(serve_plainly(host, call))).await;
     let is_served = |(reply, _): &(Reply, _)| is_strict || ResponseKind::of(reply) != ResponseKind::ServerError;
 
     let first = if is_strict || params.has("index") {
-        Some(Box::pin(serve_route(host, call)).await)
+        Some(Box::pin(serve_plainly(host, call)).await)
     } else if has_leader && !params.has("stale") {
         within(LEADER_TIMEOUT, call).await
     } else {
@@ -145,7 +154,7 @@ async fn reported<H: Host>(host: &H, call: &Call) -> (Vec<WireTrouble>, bool) {
         params.push(name, value);
     }
     let call = Call { path: reports::PATH.to_owned(), params, ..call.clone() };
-    let reply = with_timeout(host, LEADER_TIMEOUT, Box::pin(serve_route(host, &call))).await.map(|(reply, _)| reply);
+    let reply = with_timeout(host, LEADER_TIMEOUT, Box::pin(serve_plainly(host, &call))).await.map(|(reply, _)| reply);
     let listed = reply.and_then(|reply| match reply.status {
         // A blocked endpoint takes no reports.
         403 => Some((Vec::new(), false)),

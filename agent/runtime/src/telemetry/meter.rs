@@ -400,7 +400,7 @@ impl Meter {
     }
 
     fn gauges(&self, context: &Context<'_>) -> Vec<Row<f64>> {
-        let Context { view, local, facts, now, unix_ms: _, speaker: _ } = context;
+        let Context { view, local, facts, now, .. } = context;
         let datacenter = |row: Row<f64>| row.with("datacenter", facts.config.datacenter.as_str());
         let alive = |role: &str| {
             let of = |member: &&lictor_gossip::Member| member.tags.get("role").is_some_and(|known| known == role);
@@ -587,8 +587,15 @@ mod tests {
         let view = View::default();
         let local = LocalView::default();
         let facts = crate::test_facts();
-        let context =
-            &Context { view: &view, local: &local, facts: &facts, now: Instant(0), unix_ms: 0, speaker: &ANYONE };
+        let context = &Context {
+            view: &view,
+            local: &local,
+            facts: &facts,
+            now: Instant(0),
+            unix_ms: 0,
+            speaker: &ANYONE,
+            properties: &[],
+        };
         let kv = ROUTES.iter().find(|route| route.pattern.template() == "/v1/kv/{key}").expect("a route");
         meter.served(kv, Duration::from_millis(2));
         meter.served(kv, Duration::from_millis(4));
@@ -625,8 +632,15 @@ mod tests {
         let view = View::default();
         let local = LocalView::default();
         let facts = crate::test_facts();
-        let context =
-            &Context { view: &view, local: &local, facts: &facts, now: Instant(0), unix_ms: 0, speaker: &ANYONE };
+        let context = &Context {
+            view: &view,
+            local: &local,
+            facts: &facts,
+            now: Instant(0),
+            unix_ms: 0,
+            speaker: &ANYONE,
+            properties: &[],
+        };
         let waiting = || {
             let gauges = meter.gauges(context);
             gauges.iter().find(|row| row.name == "rpc.queries_blocking").map(|row| row.value)

@@ -26,7 +26,7 @@ fn pool(members: &[Member], is_encrypted: bool) -> BTreeMap<&'static str, String
 }
 
 pub(super) fn stats(context: &Context<'_>, wan: &WanStatus) -> Stats {
-    let Context { view, local, facts, now: _, unix_ms: _, speaker: _ } = context;
+    let Context { view, local, facts, .. } = context;
     let mut lan = pool(&local.members, facts.config.encrypt.is_some());
     lan.insert("health_score", local.health_score.to_string());
     let (ttls, others): (Vec<_>, Vec<_>) = local.checks.values().partition(|check| check.kind == "ttl");

@@ -34,7 +34,7 @@ pub fn find<'c>(facts: &Facts, call: &'c Call) -> Found<'c> {
     let Some(decoded) = decode(path) else {
         return Found::Answer(Reply::text(400, format!("invalid URL escape or encoding in {path:?}")));
     };
-    if !facts.config.http_config.unprintable_paths && !printable(&decoded) && !Property::AnyId.applies_to(path) {
+    if !facts.config.http_config.unprintable_paths && !printable(&decoded) && !has_property(path, Property::AnyId) {
         return Found::Answer(Reply::empty(400));
     }
     if let Cow::Owned(clean) = clean(path) {
@@ -46,6 +46,7 @@ pub fn find<'c>(facts: &Facts, call: &'c Call) -> Found<'c> {
         let status = if is_write && !params.has("recurse") { 307 } else { 301 };
         return Found::Answer(Reply::empty(status).with("location", clean + &query));
     }
+
     if is_blocked(&facts.config.http_config.block_endpoints, path) {
         return Found::Answer(Reply::text(403, "Endpoint is blocked by agent configuration"));
     }
@@ -60,6 +61,7 @@ pub fn find<'c>(facts: &Facts, call: &'c Call) -> Found<'c> {
             ));
         }
     }
+
     let routes = candidates(path);
     let Some((pattern, id)) = best_match(routes, path) else { return Found::Answer(no_route(path)) };
     let mut methods = routes.iter().filter(|route| route.pattern == pattern);
@@ -84,7 +86,8 @@ pub fn plan(context: &Context<'_>, call: &Call) -> Plan {
             if call.body.len() > route.body.max(context.facts) {
                 return Plan::Answer(answer::too_large(call.body.len(), route.body, context.facts));
             }
-            (route.handler)(context, call, &rest).unwrap_or_else(Plan::Answer)
+            (route.handler)(&Context { properties: route.properties, ..*context }, call, &rest)
+                .unwrap_or_else(Plan::Answer)
         }
     }
 }
@@ -121,6 +124,11 @@ pub fn body(method: Method, path: &str) -> Body {
     best_match(routes, path)
         .and_then(|(pattern, _)| routes.iter().find(|route| route.pattern == pattern && route.method == method))
         .map_or(Body::None, |route| route.body)
+}
+
+/// Whether any route that matches this path has the property.
+pub fn has_property(path: &str, property: Property) -> bool {
+    candidates(path).iter().any(|route| route.has(property) && route.pattern.id_in(path).is_some())
 }
 
 /// The routes that have this path's second segment, such as `kv`. No pattern has its id there.

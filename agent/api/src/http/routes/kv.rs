@@ -4,6 +4,7 @@ use super::entries::{catalog_write, get};
 use super::responses::{INVALID_REQUEST, NOT_FOUND, ROLLED_BACK, STALE_SEQUENCER, TRUE};
 use crate::call::Method;
 use crate::http::openapi::{BYTES, TEXT, body, json, list, one, param};
+use crate::http::properties::Property::{ChangesDns, CreatesSession, InConsul, NoIndex, Repeatable, Urgent};
 use crate::http::route::Permission::Filtered;
 use crate::http::route::ServedBy::Catalog;
 use crate::http::route::{Body, Route};
@@ -13,7 +14,8 @@ use crate::http::{kv, lock, session, txn};
 pub(super) const KEYS: &[Route] = &[
     get("/v1/kv/{key}", Filtered, Catalog, kv::get)
         .says("A key, or all keys with this prefix", &[param::READ, param::KEYS], &[json::<body::Keys<'_>>(), TEXT])
-        .or(&[NOT_FOUND]),
+        .or(&[NOT_FOUND])
+        .with(&[NoIndex, InConsul]),
     catalog_write(Method::Put, "/v1/kv/{key}", Filtered, Body::KvValue, kv::put)
         .says(
             "Writes a key, and acquires or releases its lock; `false` if a condition is not met",
@@ -21,51 +23,49 @@ pub(super) const KEYS: &[Route] = &[
             one::<body::Written>(),
         )
         .may_read(BYTES)
-        .or(&[STALE_SEQUENCER, INVALID_REQUEST]),
+        .or(&[STALE_SEQUENCER, INVALID_REQUEST])
+        .with(&[InConsul]),
     catalog_write(Method::Delete, "/v1/kv/{key}", Filtered, Body::None, kv::delete)
         .says("Deletes a key, or all keys with this prefix", &[param::KEY_DELETE], TRUE)
-        .or(&[STALE_SEQUENCER]),
+        .or(&[STALE_SEQUENCER])
+        .with(&[InConsul]),
     get("/v1/lock/sequencer/{key}", Filtered, Catalog, lock::sequencer)
         .says(
             "The sequencer of the lock on a key, which proves that the lock is held; an addition to Consul's API",
             &[param::READ],
             one::<WireSequencer<'_>>(),
         )
-        .or(&[NOT_FOUND]),
+        .or(&[NOT_FOUND])
+        .with(&[NoIndex, InConsul]),
 ];
 
 pub(super) const SESSIONS: &[Route] = &[
     catalog_write(Method::Put, "/v1/session/create", Filtered, Body::Json, session::create)
         .says("Creates a session, which can hold locks", &[param::DATACENTER], one::<WireId>())
         .may_read(json::<Option<body::SessionRequest>>())
-        .or(&[INVALID_REQUEST]),
-    catalog_write(Method::Put, "/v1/session/destroy/{session}", Filtered, Body::None, session::destroy).says(
-        "Ends a session; also succeeds for an unknown one",
-        &[param::DATACENTER],
-        TRUE,
-    ),
+        .or(&[INVALID_REQUEST])
+        .with(&[Urgent, InConsul, CreatesSession]),
+    catalog_write(Method::Put, "/v1/session/destroy/{session}", Filtered, Body::None, session::destroy)
+        .says("Ends a session; also succeeds for an unknown one", &[param::DATACENTER], TRUE)
+        .with(&[Urgent, InConsul]),
     catalog_write(Method::Put, "/v1/session/renew/{session}", Filtered, Body::None, session::renew)
         .says("Renews a session for its TTL", &[param::DATACENTER], list::<WireSession<'_>>())
-        .or(&[NOT_FOUND]),
-    get("/v1/session/info/{session}", Filtered, Catalog, session::info).says(
-        "A session, in a list that is empty when there is none",
-        &[param::READ],
-        list::<WireSession<'_>>(),
-    ),
-    get("/v1/session/node/{node}", Filtered, Catalog, session::of_node).says(
-        "The sessions of a node",
-        &[param::READ],
-        list::<WireSession<'_>>(),
-    ),
-    get("/v1/session/list", Filtered, Catalog, session::list).says(
-        "All sessions",
-        &[param::READ],
-        list::<WireSession<'_>>(),
-    ),
+        .or(&[NOT_FOUND])
+        .with(&[Repeatable, Urgent, InConsul]),
+    get("/v1/session/info/{session}", Filtered, Catalog, session::info)
+        .says("A session, in a list that is empty when there is none", &[param::READ], list::<WireSession<'_>>())
+        .with(&[InConsul]),
+    get("/v1/session/node/{node}", Filtered, Catalog, session::of_node)
+        .says("The sessions of a node", &[param::READ], list::<WireSession<'_>>())
+        .with(&[InConsul]),
+    get("/v1/session/list", Filtered, Catalog, session::list)
+        .says("All sessions", &[param::READ], list::<WireSession<'_>>())
+        .with(&[InConsul]),
 ];
 
 pub(super) const TRANSACTIONS: &[Route] =
     &[catalog_write(Method::Put, "/v1/txn", Filtered, Body::Transaction, txn::put)
         .says("Applies several operations, all or none", &[param::CONSISTENCY, param::FENCE], one::<WireTxn<'_>>())
         .reads(json::<Vec<body::Operation>>())
-        .or(&[ROLLED_BACK])];
+        .or(&[ROLLED_BACK])
+        .with(&[ChangesDns])];

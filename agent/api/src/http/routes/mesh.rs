@@ -8,6 +8,9 @@ use crate::http::openapi::mesh::{
     ChainOverrides, ConfigEntries, ConfigEntry, DiscoveryChain, Document, EntryDeletion, Intention,
 };
 use crate::http::openapi::{PEM, body, json, list, one, param};
+use crate::http::properties::Property::{
+    AtPrimary, CopiedRead, CopiedWrite, IgnoresDc, MeshCache, NoIndex, OnlyReads, ServerCache,
+};
 use crate::http::route::Permission::{Filtered, Open, Read, Write};
 use crate::http::route::ServedBy::Catalog;
 use crate::http::route::{Body, Route};
@@ -17,67 +20,80 @@ use lictor_catalog::acl::Resource;
 use std::collections::BTreeMap;
 
 pub(super) const CONFIG: &[Route] = &[
-    get("/v1/discovery-chain/{service}", Read(Resource::Service), Catalog, mesh::chain).says(
-        "The routers, splitters and resolvers through which a service is reached",
-        &[param::READ, param::CHAIN],
-        one::<DiscoveryChain>(),
-    ),
+    get("/v1/discovery-chain/{service}", Read(Resource::Service), Catalog, mesh::chain)
+        .says(
+            "The routers, splitters and resolvers through which a service is reached",
+            &[param::READ, param::CHAIN],
+            one::<DiscoveryChain>(),
+        )
+        .with(&[ServerCache, MeshCache]),
     catalog_write(Method::Post, "/v1/discovery-chain/{service}", Read(Resource::Service), Body::Json, mesh::chain)
         .says(
             "The discovery chain of a service, with an upstream's overrides",
             &[param::READ, param::CHAIN],
             one::<DiscoveryChain>(),
         )
-        .reads(json::<ChainOverrides>()),
+        .reads(json::<ChainOverrides>())
+        .with(&[OnlyReads, ServerCache, MeshCache]),
     catalog_write(Method::Put, "/v1/config", Filtered, Body::Json, mesh::entries::write)
         .says("Creates or replaces a config entry", &[param::DATACENTER, param::ENTRY_CAS], TRUE)
         .reads(json::<ConfigEntry>())
-        .or(&[INVALID_REQUEST]),
+        .or(&[INVALID_REQUEST])
+        .with(&[IgnoresDc, AtPrimary, CopiedWrite]),
     get("/v1/config/{entry}", Filtered, Catalog, mesh::entries::read)
         .says("One config entry, those of a kind, or all", &[param::READ, param::FILTER], one::<ConfigEntries>())
-        .or(&[NOT_FOUND, INVALID_REQUEST]),
+        .or(&[NOT_FOUND, INVALID_REQUEST])
+        .with(&[CopiedRead]),
     catalog_write(Method::Delete, "/v1/config/{entry}", Filtered, Body::None, mesh::entries::delete)
         .says("Deletes a config entry", &[param::DATACENTER, param::ENTRY_CAS], one::<EntryDeletion>())
-        .or(&[NOT_FOUND, INVALID_REQUEST]),
-    get("/v1/connect/intentions", Filtered, Catalog, intentions::list).says(
-        "All intentions, the highest precedence first",
-        &[param::READ, param::FILTER],
-        list::<Document>(),
-    ),
+        .or(&[NOT_FOUND, INVALID_REQUEST])
+        .with(&[IgnoresDc, AtPrimary, CopiedWrite]),
+    get("/v1/connect/intentions", Filtered, Catalog, intentions::list)
+        .says("All intentions, the highest precedence first", &[param::READ, param::FILTER], list::<Document>())
+        .with(&[ServerCache, CopiedRead]),
     catalog_write(Method::Post, "/v1/connect/intentions", Filtered, Body::Json, intentions::create)
         .says("Creates an intention with an ID", &[param::DATACENTER], one::<WireId>())
         .reads(json::<Intention>())
-        .or(&[INVALID_REQUEST]),
+        .or(&[INVALID_REQUEST])
+        .with(&[IgnoresDc, AtPrimary, CopiedWrite]),
     get("/v1/connect/intentions/exact", Filtered, Catalog, intentions::get)
         .says("The intention with exactly these names", &[param::READ, param::INTENTION_CHECK], one::<Document>())
-        .or(&[NOT_FOUND, BAD_PARAMETER]),
+        .or(&[NOT_FOUND, BAD_PARAMETER])
+        .with(&[ServerCache, CopiedRead]),
     catalog_write(Method::Put, "/v1/connect/intentions/exact", Filtered, Body::Json, intentions::put)
         .says("Creates or replaces an intention", &[param::DATACENTER, param::INTENTION_CHECK], TRUE)
         .reads(json::<Intention>())
-        .or(&[INVALID_REQUEST]),
+        .or(&[INVALID_REQUEST])
+        .with(&[IgnoresDc, AtPrimary, CopiedWrite]),
     catalog_write(Method::Delete, "/v1/connect/intentions/exact", Filtered, Body::None, intentions::delete)
         .says("Deletes an intention", &[param::DATACENTER, param::INTENTION_CHECK], TRUE)
-        .or(&[BAD_PARAMETER]),
+        .or(&[BAD_PARAMETER])
+        .with(&[IgnoresDc, AtPrimary, CopiedWrite]),
     get("/v1/connect/intentions/match", Filtered, Catalog, intentions::matched)
         .says(
             "The intentions that apply to services",
             &[param::READ, param::MATCH],
             one::<BTreeMap<String, Vec<Document>>>(),
         )
-        .or(&[BAD_PARAMETER]),
+        .or(&[BAD_PARAMETER])
+        .with(&[ServerCache, MeshCache, CopiedRead]),
     get("/v1/connect/intentions/check", Filtered, Catalog, intentions::check)
         .says("Whether a service may connect to another", &[param::READ, param::INTENTION_CHECK], one::<Allowed>())
-        .or(&[BAD_PARAMETER]),
+        .or(&[BAD_PARAMETER])
+        .with(&[NoIndex, ServerCache, CopiedRead]),
     get("/v1/connect/intentions/{intention}", Filtered, Catalog, intentions::get_by_id)
         .says("The intention with this ID", &[param::READ], one::<Document>())
-        .or(&[NOT_FOUND]),
+        .or(&[NOT_FOUND])
+        .with(&[ServerCache, CopiedRead]),
     catalog_write(Method::Put, "/v1/connect/intentions/{intention}", Filtered, Body::Json, intentions::update)
         .says("Replaces the intention with this ID", &[param::DATACENTER], one::<WireId>())
         .reads(json::<Intention>())
-        .or(&[INVALID_REQUEST]),
+        .or(&[INVALID_REQUEST])
+        .with(&[IgnoresDc, AtPrimary, CopiedWrite]),
     catalog_write(Method::Delete, "/v1/connect/intentions/{intention}", Filtered, Body::None, intentions::delete_by_id)
         .says("Deletes the intention with this ID", &[param::DATACENTER], TRUE)
-        .or(&[INVALID_REQUEST]),
+        .or(&[INVALID_REQUEST])
+        .with(&[IgnoresDc, AtPrimary, CopiedWrite]),
     get("/v1/internal/central-defaults/{service}", Read(Resource::Service), Catalog, mesh::defaults).says(
         "The central defaults that an agent merges into a service's proxies",
         &[param::READ, param::UPSTREAMS],
@@ -88,24 +104,22 @@ pub(super) const CONFIG: &[Route] = &[
         &[param::READ, param::DEFAULT_ALLOW],
         one::<BTreeMap<String, String>>(),
     ),
-    get("/v1/peerings", Read(Resource::Peering), Catalog, mesh::none).says(
-        "The cluster peerings; always empty",
-        &[param::READ],
-        EMPTY_LIST,
-    ),
+    get("/v1/peerings", Read(Resource::Peering), Catalog, mesh::none)
+        .says("The cluster peerings; always empty", &[param::READ], EMPTY_LIST)
+        .with(&[NoIndex]),
 ];
 
 pub(super) const CA: &[Route] = &[
-    get("/v1/connect/ca/roots", Open, Catalog, connect::roots).says(
-        "The roots that sign, or have signed, certificates of services",
-        &[param::READ, param::PEM],
-        &[json::<WireRoots>(), PEM],
-    ),
-    get("/v1/connect/ca/configuration", Write(Resource::Operator), Catalog, connect::configuration).says(
-        "The settings of the CA, without a private key",
-        &[param::READ],
-        one::<WireConfiguration>(),
-    ),
+    get("/v1/connect/ca/roots", Open, Catalog, connect::roots)
+        .says(
+            "The roots that sign, or have signed, certificates of services",
+            &[param::READ, param::PEM],
+            &[json::<WireRoots>(), PEM],
+        )
+        .with(&[NoIndex, ServerCache, MeshCache]),
+    get("/v1/connect/ca/configuration", Write(Resource::Operator), Catalog, connect::configuration)
+        .says("The settings of the CA, without a private key", &[param::READ], one::<WireConfiguration>())
+        .with(&[NoIndex, ServerCache]),
     catalog_write(
         Method::Put,
         "/v1/connect/ca/configuration",
@@ -115,7 +129,8 @@ pub(super) const CA: &[Route] = &[
     )
     .says("Replaces the settings of the CA, and its root if they name another one", &[param::DATACENTER], &[])
     .reads(json::<body::CertificateSettings>())
-    .or(&[INVALID_REQUEST]),
+    .or(&[INVALID_REQUEST])
+    .with(&[AtPrimary]),
     catalog_write(Method::Put, "/v1/internal/connect/sign", Filtered, Body::Json, connect::sign)
         .says("Signs a certificate of a service, on behalf of an agent", &[], one::<Leaf>())
         .reads(json::<body::SigningRequest>()),

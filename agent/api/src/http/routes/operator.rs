@@ -4,6 +4,7 @@ use super::entries::{agent_put, catalog_write, get, keyring_write};
 use super::responses::{ACL_DISABLED, INVALID_REQUEST, KEYRING_FAILED, TRUE};
 use crate::call::Method;
 use crate::http::openapi::{ARCHIVE, body, json, list, one, param, shape, words};
+use crate::http::properties::Property::{FromWan, NeedsGossip, NoIndex, Urgent};
 use crate::http::route::Permission::{Filtered, Open, Read, Write};
 use crate::http::route::ServedBy::{Agent, Catalog};
 use crate::http::route::{Body, Route};
@@ -44,11 +45,13 @@ pub(super) const CLUSTER: &[Route] = &[
         &[param::DATACENTER],
         list::<String>(),
     ),
-    get("/v1/operator/raft/configuration", Read(Resource::Operator), Catalog, operator::raft_configuration).says(
-        "The servers of the cluster, as in the Raft configuration",
-        &[param::ALLOW_STALE],
-        one::<operator::Configuration<'_>>(),
-    ),
+    get("/v1/operator/raft/configuration", Read(Resource::Operator), Catalog, operator::raft_configuration)
+        .says(
+            "The servers of the cluster, as in the Raft configuration",
+            &[param::ALLOW_STALE],
+            one::<operator::Configuration<'_>>(),
+        )
+        .with(&[Urgent, NoIndex]),
     catalog_write(
         Method::Delete,
         "/v1/operator/raft/peer",
@@ -57,7 +60,8 @@ pub(super) const CLUSTER: &[Route] = &[
         operator::remove_peer,
     )
     .says("Removes a server from the cluster", &[param::PEER], &[])
-    .or(&[words(500, "There is no such server, or it cannot be removed.")]),
+    .or(&[words(500, "There is no such server, or it cannot be removed.")])
+    .with(&[Urgent]),
     catalog_write(
         Method::Post,
         "/v1/operator/raft/transfer-leader",
@@ -66,7 +70,8 @@ pub(super) const CLUSTER: &[Route] = &[
         operator::transfer_leader,
     )
     .says("Transfers leadership to another server", &[param::TRANSFER_LEADER], one::<body::Success>())
-    .or(&[words(500, "No other server can become the leader.")]),
+    .or(&[words(500, "No other server can become the leader.")])
+    .with(&[Urgent]),
     catalog_write(
         Method::Put,
         "/v1/operator/raft/transfer-leader",
@@ -75,31 +80,34 @@ pub(super) const CLUSTER: &[Route] = &[
         operator::transfer_leader,
     )
     .says("Transfers leadership to another server", &[param::TRANSFER_LEADER], one::<body::Success>())
-    .or(&[words(500, "No other server can become the leader.")]),
+    .or(&[words(500, "No other server can become the leader.")])
+    .with(&[Urgent]),
     get("/v1/operator/keyring", Read(Resource::Keyring), Agent, keyring::list)
         .says(
             "The gossip keys, and how many members have them",
             &[param::KEYRING, param::LOCAL_ONLY],
             list::<keyring::Keyring>(),
         )
-        .or(&[KEYRING_FAILED]),
+        .or(&[KEYRING_FAILED])
+        .with(&[Urgent, NeedsGossip, FromWan]),
     keyring_write(Method::Post)
         .says("Installs a gossip key on all members", &[param::KEYRING], &[])
         .reads(json::<body::GossipKey>())
-        .or(&[KEYRING_FAILED]),
+        .or(&[KEYRING_FAILED])
+        .with(&[Urgent, NeedsGossip, FromWan]),
     keyring_write(Method::Put)
         .says("Encrypts gossip with an installed key from now on", &[param::KEYRING], &[])
         .reads(json::<body::GossipKey>())
-        .or(&[KEYRING_FAILED]),
+        .or(&[KEYRING_FAILED])
+        .with(&[Urgent, NeedsGossip, FromWan]),
     keyring_write(Method::Delete)
         .says("Removes a gossip key from all members", &[param::KEYRING], &[])
         .reads(json::<body::GossipKey>())
-        .or(&[KEYRING_FAILED]),
-    get("/v1/operator/autopilot/configuration", Read(Resource::Operator), Catalog, autopilot::configuration).says(
-        "The settings of autopilot",
-        &[param::ALLOW_STALE],
-        one::<autopilot::Configuration<'_>>(),
-    ),
+        .or(&[KEYRING_FAILED])
+        .with(&[Urgent, NeedsGossip, FromWan]),
+    get("/v1/operator/autopilot/configuration", Read(Resource::Operator), Catalog, autopilot::configuration)
+        .says("The settings of autopilot", &[param::ALLOW_STALE], one::<autopilot::Configuration<'_>>())
+        .with(&[Urgent, NoIndex]),
     catalog_write(
         Method::Put,
         "/v1/operator/autopilot/configuration",
@@ -108,20 +116,26 @@ pub(super) const CLUSTER: &[Route] = &[
         autopilot::set_configuration,
     )
     .says("Changes the settings of autopilot", &[param::SETTINGS], TRUE)
-    .reads(json::<Option<body::AutopilotSettings>>()),
+    .reads(json::<Option<body::AutopilotSettings>>())
+    .with(&[Urgent]),
     get("/v1/operator/autopilot/health", Read(Resource::Operator), Catalog, autopilot::health)
         .says("The health of each server", &[param::ALLOW_STALE], one::<autopilot::HealthReport<'_>>())
-        .or(&[shape::<autopilot::HealthReport<'_>>(429, "Some servers are not healthy.")]),
-    get("/v1/operator/autopilot/state", Read(Resource::Operator), Catalog, autopilot::state).says(
-        "The state of each server, as the leader knows it",
-        &[param::ALLOW_STALE],
-        one::<autopilot::StateReport<'_>>(),
-    ),
-    get("/v1/operator/usage", Read(Resource::Operator), Catalog, usage::usage).says(
-        "The number of nodes, services and instances in the catalog",
-        &[param::ALLOW_STALE, param::GLOBAL],
-        one::<WithQueryMeta<usage::Report<'_>>>(),
-    ),
+        .or(&[shape::<autopilot::HealthReport<'_>>(429, "Some servers are not healthy.")])
+        .with(&[Urgent, NoIndex]),
+    get("/v1/operator/autopilot/state", Read(Resource::Operator), Catalog, autopilot::state)
+        .says(
+            "The state of each server, as the leader knows it",
+            &[param::ALLOW_STALE],
+            one::<autopilot::StateReport<'_>>(),
+        )
+        .with(&[Urgent, NoIndex]),
+    get("/v1/operator/usage", Read(Resource::Operator), Catalog, usage::usage)
+        .says(
+            "The number of nodes, services and instances in the catalog",
+            &[param::ALLOW_STALE, param::GLOBAL],
+            one::<WithQueryMeta<usage::Report<'_>>>(),
+        )
+        .with(&[Urgent]),
 ];
 
 pub(super) const RECOVERY: &[Route] = &[
@@ -131,10 +145,12 @@ pub(super) const RECOVERY: &[Route] = &[
             &[],
             one::<RecoveryPlan>(),
         )
-        .or(&[words(409, "Recovery is not needed, or not possible on this agent.")]),
+        .or(&[words(409, "Recovery is not needed, or not possible on this agent.")])
+        .with(&[Urgent, NoIndex]),
     agent_put("/v1/operator/raft/recover", Write(Resource::Operator), Body::None, operator::recover)
         .says("Recovers from the loss of most servers", &[param::CONFIRM], one::<RecoveryPlan>())
-        .or(&[words(409, "Recovery is not needed or not possible on this agent, or the code does not match.")]),
+        .or(&[words(409, "Recovery is not needed or not possible on this agent, or the code does not match.")])
+        .with(&[Urgent]),
 ];
 
 pub(super) const REPLICATION: &[Route] = &[
@@ -147,40 +163,49 @@ pub(super) const REPLICATION: &[Route] = &[
             &[param::DATACENTER],
             one::<wan::Replication<'_>>(),
         )
-        .or(&[INVALID_REQUEST]),
+        .or(&[INVALID_REQUEST])
+        .with(&[Urgent]),
     catalog_write(Method::Put, "/v1/operator/replication", Write(Resource::Acl), Body::None, wan::start_replication)
         .says(
             "Starts replication, which deletes the `Conflicts`; an addition to Consul's API",
             &[param::DATACENTER],
             &[],
         )
-        .or(&[INVALID_REQUEST]),
+        .or(&[INVALID_REQUEST])
+        .with(&[Urgent]),
     catalog_write(Method::Delete, "/v1/operator/replication", Write(Resource::Acl), Body::None, wan::stop_replication)
         .says(
             "Stops replication, and keeps the replicated data; an addition to Consul's API",
             &[param::DATACENTER],
             &[],
         )
-        .or(&[INVALID_REQUEST]),
+        .or(&[INVALID_REQUEST])
+        .with(&[Urgent]),
 ];
 
 pub(super) const BRIDGE: &[Route] = &[
-    get("/v1/operator/bridge", Read(Resource::Operator), Catalog, bridge::at_leader).says(
-        "The state of a move from Consul; an addition to Consul's API",
-        &[param::DATACENTER],
-        one::<bridge::Status>(),
-    ),
+    get("/v1/operator/bridge", Read(Resource::Operator), Catalog, bridge::at_leader)
+        .says(
+            "The state of a move from Consul; an addition to Consul's API",
+            &[param::DATACENTER],
+            one::<bridge::Status>(),
+        )
+        .with(&[Urgent]),
     catalog_write(Method::Put, "/v1/operator/bridge", Write(Resource::Acl), Body::Json, bridge::at_leader)
         .says("Starts the bridge to Consul, or replaces its connection", &[param::DATACENTER], &[])
         .reads(json::<bridge::Connection>())
-        .or(&[INVALID_REQUEST]),
+        .or(&[INVALID_REQUEST])
+        .with(&[Urgent]),
     catalog_write(Method::Delete, "/v1/operator/bridge", Write(Resource::Acl), Body::None, bridge::at_leader)
         .says("Stops the bridge, which then removes its mirrors", &[param::DATACENTER], &[])
-        .or(&[INVALID_REQUEST]),
+        .or(&[INVALID_REQUEST])
+        .with(&[Urgent]),
     catalog_write(Method::Put, "/v1/operator/bridge/confirm", Write(Resource::Acl), Body::None, bridge::at_leader)
         .says("Confirms that mirrors may be removed after most instances have disappeared", &[param::DATACENTER], &[])
-        .or(&[INVALID_REQUEST]),
+        .or(&[INVALID_REQUEST])
+        .with(&[Urgent]),
     catalog_write(Method::Put, "/v1/operator/bridge/finish", Write(Resource::Acl), Body::None, bridge::at_leader)
         .says("Starts the final import of keys, sessions, ACLs and other data from Consul", &[param::DATACENTER], &[])
-        .or(&[INVALID_REQUEST]),
+        .or(&[INVALID_REQUEST])
+        .with(&[Urgent]),
 ];

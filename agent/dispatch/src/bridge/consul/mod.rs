@@ -14,6 +14,7 @@ use lictor_api::call::{Call, Method, Params, Reply};
 use lictor_api::http::acl::FILTERED;
 use lictor_api::http::bridge::Connection;
 use lictor_api::http::properties::Property;
+use lictor_api::http::routes;
 use lictor_api::http::wire::read_rfc3339;
 use lictor_catalog::Store;
 use lictor_catalog::bridge::Bridge;
@@ -307,7 +308,7 @@ fn is_management(token: &Value) -> bool {
 }
 
 fn is_repeatable(call: &Call) -> bool {
-    call.method == Method::Get || Property::Repeatable.applies_to(&call.path)
+    call.method == Method::Get || routes::has_property(&call.path, Property::Repeatable)
 }
 
 fn timed_out() -> SendError {

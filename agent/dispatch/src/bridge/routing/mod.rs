@@ -146,7 +146,15 @@ fn local_plan<H: Host>(host: &H, request: &RequestContext<'_>) -> Result<Plan, R
     let view = &host.view();
     let local = &host.local();
     let speaker = &host.resolver().anyone();
-    let context = Context { view, local, facts: host.facts(), now: host.now(), unix_ms: host.unix_ms(), speaker };
+    let context = Context {
+        view,
+        local,
+        facts: host.facts(),
+        now: host.now(),
+        unix_ms: host.unix_ms(),
+        speaker,
+        properties: request.route.properties,
+    };
     (request.route.handler)(&context, request.call, &request.rest)
 }
 

@@ -221,8 +221,15 @@ impl Host for Dispatcher {
     async fn survey(&self, survey: Survey, call: &Call, view: &View) -> Reply {
         let local = self.handle.local.load_full();
         let facts = &*self.handle.facts;
-        let context =
-            Context { view, local: &local, facts, now: clock::now(), unix_ms: clock::unix_ms(), speaker: &ANYONE };
+        let context = Context {
+            view,
+            local: &local,
+            facts,
+            now: clock::now(),
+            unix_ms: clock::unix_ms(),
+            speaker: &ANYONE,
+            properties: &[],
+        };
         match survey {
             Survey::Metrics { prometheus } => {
                 let Some(report) = self.metrics(prometheus, call, view).await else {
