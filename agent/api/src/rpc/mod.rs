@@ -441,6 +441,23 @@ mod tests {
     }
 
     #[test]
+    fn small_requests_keep_their_bytes() {
+        let node = Uuid::from_bytes([7; 16]);
+        assert_eq!(encode(&"ab"), &b"\x02ab"[..]);
+        assert_eq!(encode(&vec![node]), [&[1, 16][..], &[7; 16]].concat());
+        assert_eq!(encode(&vec![(node, Duration::new(2, 3))]), [&[1, 16][..], &[7; 16], &[2, 3]].concat());
+    }
+
+    #[test]
+    fn the_greeting_lists_the_paths_in_their_order() {
+        let paths = "/hello /call /letters /state /bootstrap /certificate /settings /submit/2 /part/3 /part/current \
+            /save/2 /save/before-restore /calls /replica /echo /contacts /suspects /promptness /admission /keys \
+            /refresh /restore/target /servers /view/2 /subscribe/5 /identify/2 /registration /status /wan /wan/2 \
+            /wan/hello /wan/save /relay/part/2 /relay/save /monitor/2 /monitor/relayed /protected";
+        assert_eq!(Bytes::from(Paths::of_this_release()), paths.replace(' ', "\n"));
+    }
+
+    #[test]
     fn trailing_bytes_are_damage() {
         let mut bytes = encode(&Unserved::Busy).to_vec();
         assert_eq!(decode::<Unserved>(&bytes), Ok(Unserved::Busy));
