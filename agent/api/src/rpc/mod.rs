@@ -45,6 +45,7 @@ pub mod credentials;
 pub mod leader;
 pub mod monitor;
 pub mod refresh;
+pub mod request;
 pub mod restore;
 pub mod servers;
 pub mod settings;

@@ -3,7 +3,6 @@
 use crate::authorize;
 use crate::host::Host;
 use crate::servers::Link;
-use crate::servers::request::EncodedRequest;
 use crate::servers::state::READ_TIMEOUT;
 use lictor_api::acl::Caller;
 use lictor_api::call::{Call, Reply};
@@ -11,6 +10,7 @@ use lictor_api::http;
 use lictor_api::http::acl::FILTERED;
 use lictor_api::rpc;
 use lictor_api::rpc::monitor::{RELAYED_MONITOR, Report, Response};
+use lictor_api::rpc::request::EncodedRequest;
 use lictor_catalog::acl::RecordingAuthorizer;
 use lictor_catalog::model::{SERF_HEALTH, ServiceId, folded};
 use lictor_catalog::{Authorizer as _, Check, Status, Store};

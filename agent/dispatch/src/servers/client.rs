@@ -1,10 +1,10 @@
 //! The loop that tries the servers.
 
-use super::request::Request;
 use super::state::{Choice, Observation, Operation, Policy, Prefer, Problem, READ_TIMEOUT, Traffic, Urgency};
 use super::{Link, connections, probe, table};
 use crate::host::{Host, unless, with_timeout};
 use futures_util::FutureExt as _;
+use lictor_api::rpc::request::Request;
 use lictor_api::rpc::transport::RpcError;
 use lictor_base::time::Instant;
 use lictor_core::unserved::Unserved;

@@ -1,10 +1,10 @@
 //! Requests to one server. Each result enters the table here.
 
-use super::request::{EncodedRequest, Request};
 use super::state::{Choice, Observation, Problem, Traffic, Urgency};
 use super::table;
 use crate::host::Host;
 use bytes::Bytes;
+use lictor_api::rpc::request::{EncodedRequest, Request};
 use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind, RpcError, RpcRequest, RpcResponse};
 use lictor_api::rpc::views::{REGISTRATION, Registration};
 use lictor_api::rpc::{self, SHARED_BODY_MAX};

@@ -39,7 +39,6 @@ pub mod connections;
 pub(crate) mod gossip;
 mod link;
 mod probe;
-pub mod request;
 pub mod state;
 
 pub(crate) use client::{SERVER_HOLD, request};

@@ -4,13 +4,13 @@
 use super::LOG;
 use crate::host::Host;
 use crate::servers::Link;
-use crate::servers::request::EncodedRequest;
 use crate::state::State;
 use bytes::Bytes;
 use futures_util::future::{join, join_all};
 use lictor_api::call::AgentAction;
 use lictor_api::rpc;
 use lictor_api::rpc::leader::{CONTACTS, CONTACTS_MAX, SUSPECTS};
+use lictor_api::rpc::request::EncodedRequest;
 use lictor_base::time::Instant;
 use lictor_core::contacts::{SilenceReport, Suspects};
 use lictor_core::effect::Answer;

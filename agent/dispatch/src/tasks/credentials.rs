@@ -4,13 +4,13 @@
 use super::LOG;
 use crate::forward::{self, CALL_TIMEOUT};
 use crate::host::{Host, sleep};
-use crate::servers::request::EncodedRequest;
 use crate::servers::state::READ_TIMEOUT;
 use crate::servers::{self, Link, Policy, Traffic, Urgency, Verdict};
 use futures_util::future::join_all;
 use lictor_api::call::AgentAction;
 use lictor_api::rpc;
 use lictor_api::rpc::credentials::{ADMISSION, AdmissionRequest, KEYS, KEYS_WAIT, KeysRequest, KeysResponse};
+use lictor_api::rpc::request::EncodedRequest;
 use lictor_api::rpc::transport::RpcError;
 use lictor_base::backoff::Backoff;
 use lictor_core::server::tags::ServerTags;

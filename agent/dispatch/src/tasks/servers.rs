@@ -6,7 +6,6 @@
 use super::{LOG, join};
 use crate::forward::{self, CALL_TIMEOUT};
 use crate::host::{Host, sleep, with_timeout};
-use crate::servers::request::EncodedRequest;
 use crate::servers::state::READ_TIMEOUT;
 use crate::servers::{self, Policy, Prefer, Urgency, Verdict};
 use bytes::Bytes;
@@ -14,6 +13,7 @@ use futures_util::future::join_all;
 use lictor_api::call::AgentAction;
 use lictor_api::conditions::Source;
 use lictor_api::rpc;
+use lictor_api::rpc::request::EncodedRequest;
 use lictor_api::rpc::servers::{SERVERS, ServerList};
 use lictor_api::rpc::transport::RpcError;
 use lictor_base::backoff::Backoff;

@@ -22,10 +22,10 @@ pub use calls::*;
 
 use crate::authorize::TokenPurpose;
 use crate::host::{Host, Operation, sleep, unless};
-use crate::servers::request::EncodedRequest;
 use crate::wan::state::Federation;
 use bytes::Bytes;
 use lictor_api::acl::digest;
+use lictor_api::rpc::request::EncodedRequest;
 use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind, RpcRequest};
 use lictor_api::rpc::wan::{REQUEST, ROWS, Request, WanError};
 use lictor_api::rpc::{self, Failed};

@@ -2,9 +2,9 @@
 
 use super::state::{Contact, Federation, SILENCE_MAX};
 use crate::host::{Host, sleep, unless};
-use crate::servers::request::EncodedRequest;
 use crate::wan;
 use futures_util::future::join_all;
+use lictor_api::rpc::request::EncodedRequest;
 use lictor_api::rpc::wan::{REQUEST, Request};
 use lictor_api::rpc::{self, Failed};
 use std::net::SocketAddr;

@@ -8,11 +8,11 @@ use crate::body::frame;
 use crate::handle::Handle;
 use crate::handle::mailbox::Lane;
 use crate::tls::{Tls, TlsError};
+use lictor_api::rpc::request::EncodedRequest;
 use lictor_api::rpc::{self, Failed, Hello, Signature};
 use lictor_config::TlsConfig;
 use lictor_core::effect::ServerClaim;
 use lictor_core::event::Event;
-use lictor_dispatch::servers::request::EncodedRequest;
 use std::sync::Arc;
 use std::time::Duration;
 

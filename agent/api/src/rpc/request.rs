@@ -1,10 +1,10 @@
 //! Typed requests: the path and the encoding of each.
 
+use super::monitor::{self, MONITOR};
+use super::transport::RpcError;
+use super::views::{IDENTIFY, Update, VIEW, ViewRequest};
+use crate::rpc::{self, Answered, AskedPart, Forwarded, Submission, Submitted, Told};
 use bytes::Bytes;
-use lictor_api::rpc::monitor::{self, MONITOR};
-use lictor_api::rpc::transport::RpcError;
-use lictor_api::rpc::views::{IDENTIFY, Update, VIEW, ViewRequest};
-use lictor_api::rpc::{self, Answered, AskedPart, Forwarded, Submission, Submitted, Told};
 use lictor_catalog::Store;
 use std::time::Duration;
 
@@ -69,7 +69,7 @@ impl Request for Submission {
 }
 
 /// Resolves the token with this secret.
-pub(crate) struct TokenLookup<'a>(pub(crate) &'a str);
+pub struct TokenLookup<'a>(pub &'a str);
 
 impl Request for TokenLookup<'_> {
     /// With the age of the server's state.
