@@ -4,7 +4,7 @@ use super::host::{SimHost, decoded};
 use super::rpc::{CONNECT_TIMEOUT, Request};
 use lictor_api::rpc::refresh::{RefreshRequest, RefreshResponse};
 use lictor_api::rpc::settings::EnrolledSettings;
-use lictor_api::rpc::{AskedSettings, Failed};
+use lictor_api::rpc::{Failed, SettingsRequest};
 use lictor_catalog::model::Secret;
 use lictor_config::{AgentToken, AgentTokens, Introduction, Resolved};
 use lictor_dispatch::host::Host as _;
@@ -34,7 +34,7 @@ impl AgentInvitation for SimHost {
     async fn present(&self, server: SocketAddr) -> Result<SettingsChange, Failed> {
         let facts = self.facts();
         let token = facts.config.auto_config.introduction.as_ref().ok_or(Failed::NotSent)?.token.reveal().to_owned();
-        let request = AskedSettings {
+        let request = SettingsRequest {
             datacenter: facts.config.datacenter.clone(),
             node: facts.node_name.clone(),
             token,

@@ -9,9 +9,10 @@ use super::world::{MS, SECOND, SimEvent, World};
 use super::{bug, tls};
 use bytes::Bytes;
 use lictor_api::rpc::refresh::RefreshRequest;
+use lictor_api::rpc::request::Request as _;
 use lictor_api::rpc::transport::{RpcError, RpcResponse};
-use lictor_api::rpc::views::REGISTRATION;
-use lictor_api::rpc::{self, Answered, AskedCertificate, AskedSettings, Submitted, wan};
+use lictor_api::rpc::views::RegistrationRequest;
+use lictor_api::rpc::{self, Answered, CertificateRequest, SettingsRequest, Submitted, wan};
 use lictor_base::sync::lock;
 use lictor_dispatch::admission;
 use lictor_dispatch::admission::state::Class;
@@ -38,9 +39,9 @@ pub(super) enum Request {
         token: String,
         pipes: Pipes,
     },
-    Certificate(AskedCertificate),
+    Certificate(CertificateRequest),
     Settings {
-        request: AskedSettings,
+        request: SettingsRequest,
         machine: uuid::Uuid,
     },
     Refresh(RefreshRequest),
@@ -70,7 +71,7 @@ pub(super) struct PortFault {
 async fn serve_unary(host: &SimHost, caller: &PeerConnection, path: &str, body: Bytes, fault: PortFault) -> TaskOutput {
     sleep(host, fault.delay).await;
     if let Some((refusal, delay)) = fault.refusal
-        && path != REGISTRATION
+        && path != RegistrationRequest::PATH
     {
         sleep(host, delay).await;
         return TaskOutput::Refusal(refusal);

@@ -11,7 +11,7 @@ use lictor_api::ca::identity::AgentIdentity;
 use lictor_api::call::{Certify, Reply};
 use lictor_api::http::connect;
 use lictor_api::rpc::wan::Greeting;
-use lictor_api::rpc::{self, AskedCertificate, Failed, Hello, VERSION};
+use lictor_api::rpc::{self, CertificateRequest, Failed, Hello, VERSION};
 use lictor_base::sync::lock;
 use lictor_catalog::command::{CaUpdate, Successor};
 use lictor_catalog::model::Authority;
@@ -74,13 +74,13 @@ pub(super) fn leaf(request: &Certify, view: &View, unix_ms: u64) -> Option<Reply
     Some(connect::signed(&certificate, view.applied, Duration::from_secs(72 * 3600)))
 }
 
-pub(super) fn sign(server: &SimHost, request: &AskedCertificate) -> Result<Bytes, EnrolmentError> {
+pub(super) fn sign(server: &SimHost, request: &CertificateRequest) -> Result<Bytes, EnrolmentError> {
     let (root, identity) = enrol::issuer(server, request)?;
     Ok(rpc::encode(&Certificate { root: root.id.clone(), identity, expires_ms: server.unix_ms() + LIFE_MS }))
 }
 
 impl AgentCertificate for SimHost {
-    async fn request(&self, server: SocketAddr, request: AskedCertificate) -> Result<(), Failed> {
+    async fn request(&self, server: SocketAddr, request: CertificateRequest) -> Result<(), Failed> {
         let response = self.send(server, Request::Certificate(request), Duration::from_nanos(CONNECT_TIMEOUT)).await?;
         lock(&self.tls).certificate = decoded(&response.body?)?;
         Ok(())

@@ -5,8 +5,8 @@ use hyper::body::{Body, Frame};
 use lictor_api::call::{Call, Method, Params, Reply};
 use lictor_api::rpc::views::{Content, History, Registration, Request, Stamp, Update, ViewRequest};
 use lictor_api::rpc::{
-    Answered, AskedCertificate, AskedPart, AskedSettings, AskedToFollow, ENVELOPE_MAX, Forwarded, Hello, Malformed,
-    Signature, Submission, Submitted, Told, VERSION, decode, decode_answered, decode_request, encode, wan,
+    Answered, CertificateRequest, ENVELOPE_MAX, Forwarded, Hello, Malformed, RowsRequest, SettingsRequest, Signature,
+    Submission, Submitted, TokenResolution, VERSION, WatchedView, decode, decode_answered, decode_request, encode, wan,
 };
 use lictor_base::malformed::{Seeds, Verdict, assert_round_trip};
 use lictor_catalog::command::AclKey;
@@ -34,17 +34,17 @@ pub(super) fn message(bytes: &[u8]) -> Verdict {
         one::<Submission>(bytes),
         one::<Submitted>(bytes),
         one::<Scope>(bytes),
-        one::<AskedToFollow>(bytes),
+        one::<WatchedView>(bytes),
         one::<ViewRequest>(bytes),
         one::<Request>(bytes),
         one::<Update>(bytes),
         one::<Registration>(bytes),
         one::<lictor_api::rpc::status::ServerStatus>(bytes),
         one::<(Submission, String)>(bytes),
-        one::<AskedPart>(bytes),
-        one::<AskedCertificate>(bytes),
-        one::<AskedSettings>(bytes),
-        one::<Told>(bytes),
+        one::<RowsRequest>(bytes),
+        one::<CertificateRequest>(bytes),
+        one::<SettingsRequest>(bytes),
+        one::<TokenResolution>(bytes),
         one::<lictor_core::report::ReplicaReport>(bytes),
         one::<wan::Greeting>(bytes),
         one::<wan::Request>(bytes),
@@ -89,7 +89,7 @@ pub(super) fn messages() -> Seeds {
     let history = Some(History { cluster: Uuid::from_u128(7), restore: Some(2) });
     let stamp = Stamp { history, index: Some(Index(9)), age: Duration::from_millis(40) };
     let content = Content::Rows { scope: scope.clone(), whole: false, fingerprint: 7 };
-    let view = AskedToFollow { scope: scope.clone(), known: Some((7, Index(3))) };
+    let view = WatchedView { scope: scope.clone(), known: Some((7, Index(3))) };
     let fetch = ViewRequest { sent: 5, scope: scope.clone(), token: "secret".to_owned().into(), max_age: stamp.age };
     let version = SharedVersion { cluster: Uuid::from_u128(7), restore: None, index: Index(9) };
     let changes = vec![SharedChange::DeleteAcl(AclKey::Token(Uuid::from_u128(3)))];
@@ -113,7 +113,7 @@ pub(super) fn messages() -> Seeds {
         ("submission", encode(&Submission { command, hops: 0, budget_ms: 10_000, token: String::new() }).to_vec()),
         ("applied", encode(&Submitted::Applied(Outcome::Matched(false))).to_vec()),
         ("scope", encode(&scope).to_vec()),
-        ("followed", encode(&AskedToFollow { scope, known: Some((7, Index(3))) }).to_vec()),
+        ("followed", encode(&WatchedView { scope, known: Some((7, Index(3))) }).to_vec()),
     ]
 }
 

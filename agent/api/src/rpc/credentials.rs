@@ -3,6 +3,7 @@
 //! The first request of a connection has an empty [`HEADER`]. A server that wants more than the certificate responds with
 //! status 401 and a challenge, and the agent repeats the request with its [`Credentials`] in that header.
 
+use super::request::Request;
 use super::{decode, encode};
 use crate::acl::digest;
 use base64::Engine as _;
@@ -17,10 +18,6 @@ use std::time::Duration;
 use uuid::Uuid;
 
 pub const HEADER: &str = "x-lictor-credentials";
-/// The path of an [`AdmissionRequest`].
-pub const ADMISSION: &str = "/admission";
-/// The path of a [`KeysRequest`].
-pub const KEYS: &str = "/keys";
 /// How long a server holds a [`KeysRequest`] while its keys do not change.
 pub const KEYS_WAIT: Duration = Duration::from_secs(300);
 
@@ -53,6 +50,11 @@ impl Credentials {
 pub struct AdmissionRequest {
     /// For each of its tokens, the digest of the secret and a proof that holds only for this server.
     tokens: Vec<([u8; 32], KeyProof)>,
+}
+
+impl Request for AdmissionRequest {
+    const PATH: &'static str = "/admission";
+    type Response = ();
 }
 
 impl AdmissionRequest {
@@ -92,3 +94,8 @@ pub struct KeysRequest {
 
 /// The servers' keys, sealed with one that the agent has. `None` if they have not changed.
 pub type KeysResponse = Option<SealedKeys>;
+
+impl Request for KeysRequest {
+    const PATH: &'static str = "/keys";
+    type Response = KeysResponse;
+}

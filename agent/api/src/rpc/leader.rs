@@ -1,16 +1,41 @@
 //! What a leader asks the other servers outside the log.
 
+use super::request::Request;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
+use uuid::Uuid;
 
-/// A list of node IDs. The response has those that have talked to the server lately, each with the time since then.
-pub const CONTACTS: &str = "/contacts";
-/// The leader's suspects, for its successor. The response says whether the server has lately turned an agent away.
-pub const SUSPECTS: &str = "/suspects";
-/// Maximum size of either list, in bytes.
+/// Maximum size of a [`ContactsRequest`] or a [`SuspectsRequest`], in bytes.
 pub const CONTACTS_MAX: usize = 512 << 10;
-/// No request. The response is [`Promptness`].
-pub const PROMPTNESS: &str = "/promptness";
+
+/// Asks which of these nodes have talked to the server lately.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ContactsRequest(pub Vec<Uuid>);
+
+impl Request for ContactsRequest {
+    const PATH: &'static str = "/contacts";
+    /// Each with the time since then.
+    type Response = Vec<(Uuid, Duration)>;
+}
+
+/// The leader's suspects, each with the length of its silence, for its successor.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct SuspectsRequest(pub Vec<(Uuid, Duration)>);
+
+impl Request for SuspectsRequest {
+    const PATH: &'static str = "/suspects";
+    /// Whether the server has lately turned an agent away.
+    type Response = bool;
+}
+
+/// Asks whether the server could take over from a leader that lacks CPU time.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct PromptnessRequest;
+
+impl Request for PromptnessRequest {
+    const PATH: &'static str = "/promptness";
+    type Response = Promptness;
+}
 
 /// What a leader that lacks CPU time needs to know of another server.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

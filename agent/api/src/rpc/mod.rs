@@ -1,7 +1,8 @@
 //! The messages between agents and servers on the server port (8300), without the transport.
 //!
 //! The transport is HTTP/2 (`runtime/rpc`). A connection begins with [`Hello`]; a caller from another datacenter or
-//! cluster is refused with the reason, and nothing else that it sends is read. Then, by path:
+//! cluster is refused with the reason, and nothing else that it sends is read. A path with one plain message in each
+//! direction is described by its [`request::Request`]. The others are:
 //!
 //! | path | body | answer |
 //! |---|---|---|
@@ -9,26 +10,17 @@
 //! | `/call` | [`Forwarded`] | [`Answered`] |
 //! | `/calls` | framed [`Forwarded`] that do not block | for each, in any order, a frame with its position in one byte and [`Answered`] |
 //! | `/submit/2` | [`Submission`] and its token | [`Submitted`] |
-//! | `/part/3` | [`AskedPart`] | the chunks of a partial store, as far as its token may see it, or nothing if the caller knows its fingerprint |
-//! | `/part/current` | [`AskedPart`] | the same, once the server holds all that was committed before |
+//! | `/part/3` | [`RowsRequest`] | the chunks of a partial store, as far as its token may see it, or nothing if the caller knows its fingerprint |
+//! | `/part/current` | [`RowsRequest`] | the same, once the server holds all that was committed before |
 //! | `/view/2` | a `ViewRequest` | an `Update` and its rows |
 //! | `/subscribe/5` | a framed secret of a token, then an endless stream of framed `Request` | an endless stream of framed `Update` with their rows; a large response to another request on this connection is replaced by 413 |
-//! | `/identify/2` | the secret of a token | [`Told`], and the age of the server's state |
-//! | `/registration` | nothing | the `Registration` of the caller's node |
-//! | `/servers` | nothing | the `ServerList`, also for an agent of another cluster |
-//! | `/save/2` | [`AskedToSave`] and the secret of a token | a framed `Result` of [`Saved`] or [`Unserved`], then the archive |
-//! | `/restore/target` | the secret of a token | a `RestoreTarget` |
+//! | `/save/2` | [`BackupRequest`] and the secret of a token | a framed `Result` of [`Saved`] or [`Unserved`], then the archive |
 //! | `/letters` | a framed [`Signature`], then an endless stream of framed Raft messages | at the end |
 //! | `/state` | a framed [`Signature`] and Raft message, then the chunks of a store | 200 when it was handled |
 //! | `/bootstrap` | one bootstrap message | 200 |
 //! | `/replica` | a `ReplicaReport` | 200 |
-//! | `/contacts` | node IDs | those that have talked to this server lately, each with the time since then |
-//! | `/suspects` | node IDs, each with the length of its silence | whether this server was lately too busy to accept a connection |
-//! | `/promptness` | nothing | whether this server could take over from a leader that lacks CPU time |
-//! | `/admission` | an `AdmissionRequest` | 200 from the leader, or 403 with the reason as text |
-//! | `/keys` | a `KeysRequest` | a `KeysResponse` |
-//! | `/settings` | [`AskedSettings`], also without [`Hello`] | a configuration in JSON, or 403 or 503 with the reason as text |
-//! | `/certificate` | [`AskedCertificate`], also without [`Hello`] | the certificate in DER, or 403 or 503 with the reason as text |
+//! | `/settings` | [`SettingsRequest`], also without [`Hello`] | a configuration in JSON, or 403 or 503 with the reason as text |
+//! | `/certificate` | [`CertificateRequest`], also without [`Hello`] | the certificate in DER, or 403 or 503 with the reason as text |
 //! | `/refresh` | a `RefreshRequest`, also without [`Hello`] | a `RefreshResponse`, or 403 or 503 with the reason as text |
 //!
 //! [`credentials`] describes how a caller proves the gossip key. The paths for other datacenters are in [`wan`].
@@ -84,8 +76,6 @@ pub const CURRENT_PART: &str = "/part/current";
 pub const SAVE: &str = "/save/2";
 /// The path for batches of calls.
 pub const CALLS: &str = "/calls";
-/// The path at which a server saves a backup in its own data directory, before a restore.
-pub const SAVE_BEFORE_RESTORE: &str = "/save/before-restore";
 /// The path for reports about a server's replica.
 pub const REPLICA: &str = "/replica";
 /// Maximum size of a framed Raft message: a command, and room for the rest.
@@ -167,35 +157,8 @@ impl Hello {
 pub struct Paths(String);
 
 impl Paths {
-    /// The paths of this release.
-    #[must_use]
-    pub fn of_this_release() -> Self {
-        let own = [
-            "/hello",
-            "/call",
-            "/letters",
-            "/state",
-            "/bootstrap",
-            "/certificate",
-            "/settings",
-            SUBMIT,
-            PART,
-            CURRENT_PART,
-            SAVE,
-            SAVE_BEFORE_RESTORE,
-            CALLS,
-            REPLICA,
-            ECHO,
-            leader::CONTACTS,
-            leader::SUSPECTS,
-            leader::PROMPTNESS,
-            credentials::ADMISSION,
-            credentials::KEYS,
-            refresh::REFRESH,
-            restore::RESTORE_TARGET,
-            servers::SERVERS,
-        ];
-        Self([&own[..], &views::PATHS, &wan::PATHS, &monitor::PATHS].concat().join("\n"))
+    pub fn new(paths: &[&str]) -> Self {
+        Self(paths.join("\n"))
     }
 
     /// Parses an answer to `/hello`.
@@ -262,8 +225,8 @@ pub struct Submission {
     pub token: String,
 }
 
-/// What a server says of a token.
-pub type Told = Result<ResolvedToken, TokenError>;
+/// The result of a token's look-up at a server.
+pub type TokenResolution = Result<ResolvedToken, TokenError>;
 
 /// The result of a [`Submission`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -276,7 +239,7 @@ pub enum Submitted {
 
 /// Requests a backup of the catalog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AskedToSave {
+pub struct BackupRequest {
     pub consistency: Consistency,
     pub hops: u8,
     pub budget_ms: u64,
@@ -303,7 +266,7 @@ pub enum Failed {
 
 /// Which part of the catalog an agent needs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AskedPart {
+pub struct RowsRequest {
     pub scope: Scope,
     /// The fingerprint of the part that it has.
     pub known: Option<u64>,
@@ -316,7 +279,7 @@ pub struct AskedPart {
 
 /// A part of the catalog that an agent wants to be kept up to date.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AskedToFollow {
+pub struct WatchedView {
     pub scope: Scope,
     /// The fingerprint of what the agent has, and its last change.
     pub known: Option<(u64, Index)>,
@@ -361,7 +324,7 @@ pub fn read_part(bytes: &[u8], known: Option<u64>) -> Result<Option<Store>, Fail
 
 /// A client agent without a certificate asks for one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AskedCertificate {
+pub struct CertificateRequest {
     pub datacenter: String,
     pub node: NodeName,
     /// Its public key: a point on P-256, uncompressed.
@@ -375,7 +338,7 @@ pub struct AskedCertificate {
 
 /// A client agent that knows only servers asks for its settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AskedSettings {
+pub struct SettingsRequest {
     pub datacenter: String,
     pub node: NodeName,
     /// The JWT that proves that it is this node.
@@ -436,26 +399,9 @@ mod tests {
 
     #[test]
     fn a_server_lists_whole_paths() {
-        let paths = Paths::read(&Bytes::from(Paths::of_this_release()));
+        let paths = Paths::read(&Bytes::from(Paths::new(&["/call", SUBMIT])));
         assert!(paths.serve("/call") && paths.serve(SUBMIT) && !paths.serve("/submit") && !paths.serve("/ca"));
         assert!(Paths::read(b"/call\n/of-a-later-release").serve("/of-a-later-release"));
-    }
-
-    #[test]
-    fn small_requests_keep_their_bytes() {
-        let node = Uuid::from_bytes([7; 16]);
-        assert_eq!(encode(&"ab"), &b"\x02ab"[..]);
-        assert_eq!(encode(&vec![node]), [&[1, 16][..], &[7; 16]].concat());
-        assert_eq!(encode(&vec![(node, Duration::new(2, 3))]), [&[1, 16][..], &[7; 16], &[2, 3]].concat());
-    }
-
-    #[test]
-    fn the_greeting_lists_the_paths_in_their_order() {
-        let paths = "/hello /call /letters /state /bootstrap /certificate /settings /submit/2 /part/3 /part/current \
-            /save/2 /save/before-restore /calls /replica /echo /contacts /suspects /promptness /admission /keys \
-            /refresh /restore/target /servers /view/2 /subscribe/5 /identify/2 /registration /status /wan /wan/2 \
-            /wan/hello /wan/save /relay/part/2 /relay/save /monitor/2 /monitor/relayed /protected";
-        assert_eq!(Bytes::from(Paths::of_this_release()), paths.replace(' ', "\n"));
     }
 
     #[test]

@@ -1,9 +1,10 @@
 //! The messages between a monitor and the leader. Votes never enter the log.
 
+use super::request::Request;
 use bytes::Bytes;
 use lictor_catalog::Status;
 use lictor_catalog::health::{Contact, Test};
-use lictor_catalog::model::Secret;
+use lictor_catalog::model::{Secret, ServiceId};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,15 +13,22 @@ use std::time::Duration;
 pub const MONITOR: &str = "/monitor/2";
 /// As [`MONITOR`], from a follower: the name of a monitor without gossip, and its encoded report.
 pub const RELAYED_MONITOR: &str = "/monitor/relayed";
-/// No request. The response has the IDs of the caller's instances whose service is below its minimum.
-pub const PROTECTED: &str = "/protected";
-pub(super) const PATHS: [&str; 3] = [MONITOR, RELAYED_MONITOR, PROTECTED];
 /// Maximum size of a report, in bytes.
 pub const REPORT_MAX: usize = 2 << 20;
 /// Maximum number of votes or assignments in a message.
 pub const BATCH_MAX: usize = 1000;
 /// Maximum size of a finding's text, in bytes.
 pub const TEXT_MAX: usize = 1024;
+
+/// Asks for the caller's instances whose service is below its minimum.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ProtectedRequest;
+
+impl Request for ProtectedRequest {
+    const PATH: &'static str = "/protected";
+    /// `None` if the server cannot tell.
+    type Response = Option<Vec<ServiceId>>;
+}
 
 /// A monitor's request to the leader: its votes, and the targets whose assignments it needs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

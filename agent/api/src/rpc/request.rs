@@ -1,15 +1,26 @@
-//! Typed requests: the path and the encoding of each.
+//! A request's type states its path and its response, for the agent that sends it and for the server that serves it.
 
 use super::monitor::{self, MONITOR};
 use super::transport::RpcError;
-use super::views::{IDENTIFY, Update, VIEW, ViewRequest};
-use crate::rpc::{self, Answered, AskedPart, Forwarded, Submission, Submitted, Told};
+use super::views::{Update, VIEW, ViewRequest};
+use crate::rpc::{self, Answered, Forwarded, RowsRequest, Submission, Submitted};
 use bytes::Bytes;
 use lictor_catalog::Store;
-use std::time::Duration;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
-/// A request to the server port.
-pub trait Request: Sync {
+/// A request that is one message, as its response is. That of a unit struct is empty.
+pub trait Request: Serialize + Sync {
+    const PATH: &'static str;
+    type Response: Serialize + DeserializeOwned + Send;
+
+    fn encode_response(response: &Self::Response) -> Bytes {
+        rpc::encode(response)
+    }
+}
+
+/// What can be sent to the server port: a [`Request`], or a message with an encoding of its own.
+pub trait Exchange: Sync {
     type Response: Send;
 
     fn path(&self) -> &'static str;
@@ -17,10 +28,26 @@ pub trait Request: Sync {
     fn decode(&self, body: Bytes) -> Result<Self::Response, RpcError>;
 }
 
+impl<R: Request> Exchange for R {
+    type Response = <R as Request>::Response;
+
+    fn path(&self) -> &'static str {
+        R::PATH
+    }
+
+    fn encode(&self) -> Bytes {
+        rpc::encode(self)
+    }
+
+    fn decode(&self, body: Bytes) -> Result<<R as Request>::Response, RpcError> {
+        Ok(rpc::decode(&body)?)
+    }
+}
+
 /// A request that its caller encodes and decodes.
 pub struct EncodedRequest(pub &'static str, pub Bytes);
 
-impl Request for EncodedRequest {
+impl Exchange for EncodedRequest {
     type Response = Bytes;
 
     fn path(&self) -> &'static str {
@@ -36,7 +63,7 @@ impl Request for EncodedRequest {
     }
 }
 
-impl Request for Forwarded {
+impl Exchange for Forwarded {
     type Response = Answered;
 
     fn path(&self) -> &'static str {
@@ -52,7 +79,7 @@ impl Request for Forwarded {
     }
 }
 
-impl Request for Submission {
+impl Exchange for Submission {
     type Response = Submitted;
 
     fn path(&self) -> &'static str {
@@ -68,27 +95,7 @@ impl Request for Submission {
     }
 }
 
-/// Resolves the token with this secret.
-pub struct TokenLookup<'a>(pub &'a str);
-
-impl Request for TokenLookup<'_> {
-    /// With the age of the server's state.
-    type Response = (Told, Duration);
-
-    fn path(&self) -> &'static str {
-        IDENTIFY
-    }
-
-    fn encode(&self) -> Bytes {
-        rpc::encode(&self.0)
-    }
-
-    fn decode(&self, body: Bytes) -> Result<Self::Response, RpcError> {
-        Ok(rpc::decode(&body)?)
-    }
-}
-
-impl Request for AskedPart {
+impl Exchange for RowsRequest {
     /// `None` if the rows still have the fingerprint in the request.
     type Response = Option<Store>;
 
@@ -105,7 +112,7 @@ impl Request for AskedPart {
     }
 }
 
-impl Request for ViewRequest {
+impl Exchange for ViewRequest {
     type Response = (Update, Store);
 
     fn path(&self) -> &'static str {
@@ -121,7 +128,7 @@ impl Request for ViewRequest {
     }
 }
 
-impl Request for monitor::Report {
+impl Exchange for monitor::Report {
     type Response = monitor::Response;
 
     fn path(&self) -> &'static str {
@@ -134,5 +141,30 @@ impl Request for monitor::Report {
 
     fn decode(&self, body: Bytes) -> Result<Self::Response, RpcError> {
         Ok(monitor::Response::decode(&body)?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rpc::leader::{ContactsRequest, SuspectsRequest};
+    use crate::rpc::restore::{RestoreTargetRequest, SaveBeforeRestoreRequest};
+    use crate::rpc::views::{RegistrationRequest, TokenLookup};
+    use lictor_catalog::model::Secret;
+    use std::time::Duration;
+    use uuid::Uuid;
+
+    #[test]
+    fn small_requests_keep_their_bytes() {
+        let token = || Secret::from("ab".to_owned());
+        assert_eq!(TokenLookup(token()).encode(), &b"\x02ab"[..]);
+        assert_eq!(RestoreTargetRequest(token()).encode(), &b"\x02ab"[..]);
+        assert_eq!(SaveBeforeRestoreRequest(token()).encode(), &b"\x02ab"[..]);
+        assert!(RegistrationRequest.encode().is_empty());
+
+        let node = Uuid::from_bytes([7; 16]);
+        assert_eq!(ContactsRequest(vec![node]).encode(), [&[1, 16][..], &[7; 16]].concat());
+        let suspects = SuspectsRequest(vec![(node, Duration::new(2, 3))]);
+        assert_eq!(suspects.encode(), [&[1, 16][..], &[7; 16], &[2, 3]].concat());
     }
 }

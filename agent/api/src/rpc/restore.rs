@@ -1,12 +1,31 @@
 //! What an agent must know of its cluster before it restores a backup.
 
-use lictor_catalog::model::ServiceId;
+use super::request::Request;
+use lictor_catalog::model::{Secret, ServiceId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
-/// The path at which the secret of a token gets the [`RestoreTarget`].
-pub const RESTORE_TARGET: &str = "/restore/target";
+/// Asks what a restore with this token would change.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct RestoreTargetRequest(pub Secret);
+
+impl Request for RestoreTargetRequest {
+    const PATH: &'static str = "/restore/target";
+    type Response = RestoreTarget;
+}
+
+/// Has a server save a backup in its own data directory, with this token.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct SaveBeforeRestoreRequest(pub Secret);
+
+impl Request for SaveBeforeRestoreRequest {
+    const PATH: &'static str = "/save/before-restore";
+    type Response = SavedFile;
+}
+
+/// The node and the path of the file with the former data; `None` at a server without a data directory.
+pub type SavedFile = Option<(String, String)>;
 
 /// The cluster that a restore would change, from a state that a quorum has confirmed.
 #[derive(Debug, Default, Serialize, Deserialize)]

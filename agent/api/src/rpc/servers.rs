@@ -1,5 +1,6 @@
 //! What an agent without gossip learns of its cluster.
 
+use super::request::Request;
 use lictor_catalog::model::NodeName;
 use lictor_gossip::{Lineage, Member, MemberStatus};
 use serde::{Deserialize, Serialize};
@@ -8,8 +9,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// No request. The response is a [`ServerList`].
-pub const SERVERS: &str = "/servers";
+/// Asks for the live servers. It is served also for an agent of another cluster.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ServersRequest;
+
+impl Request for ServersRequest {
+    const PATH: &'static str = "/servers";
+    type Response = ServerList;
+}
 
 /// The live servers of a cluster with its identity, feature level and size, which other agents learn by gossip.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -1,6 +1,6 @@
 //! The settings that servers send to an agent that enrols, and that it saves in `auto-config.json`.
 
-use super::AskedSettings;
+use super::SettingsRequest;
 use crate::acl::digest;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -73,14 +73,14 @@ impl EnrolledSettings {
     }
 
     /// Notes that the agent has worked while it was configured with the invitation of this request.
-    pub fn record_use(&mut self, request: &AskedSettings) {
+    pub fn record_use(&mut self, request: &SettingsRequest) {
         let node = self.node_name().unwrap_or(&request.node);
         let issuer = &self.0[RECORD]["issuer"];
         self.0[RECORD] = json!({"invitation": fingerprint(&request.token), "node": node, "issuer": issuer});
     }
 
     /// Notes that the servers have sent these settings in response to this request.
-    pub fn record_issuer(&mut self, request: &AskedSettings) {
+    pub fn record_issuer(&mut self, request: &SettingsRequest) {
         self.record_use(request);
         self.0[RECORD]["issuer"] = fingerprint(&request.token).into();
     }

@@ -1,9 +1,17 @@
 //! The request by which an agent examines its servers.
 
+use super::request::Request;
 use lictor_catalog::model::Condition;
 use serde::{Deserialize, Serialize};
 
-pub const STATUS: &str = "/status";
+/// Asks for a server's date, leader and record of the caller's conditions.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct StatusRequest;
+
+impl Request for StatusRequest {
+    const PATH: &'static str = "/status";
+    type Response = ServerStatus;
+}
 
 /// The response of a server. It needs no leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

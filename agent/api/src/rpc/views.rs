@@ -4,7 +4,7 @@
 //! from then, so a response that was delayed on the way never looks fresher than it is.
 
 use super::status::ServerStatus;
-use super::{AskedToFollow, Failed};
+use super::{Failed, TokenResolution, WatchedView};
 use lictor_catalog::model::Secret;
 use lictor_catalog::model::ServiceId;
 use lictor_catalog::{Index, Scope};
@@ -17,9 +17,25 @@ use uuid::Uuid;
 pub const VIEW: &str = "/view/2";
 /// Heartbeats return a [`HomeStatus`], and the connection also carries the agent's small requests.
 pub const SUBSCRIBE: &str = "/subscribe/5";
-pub const IDENTIFY: &str = "/identify/2";
-pub const REGISTRATION: &str = "/registration";
-pub(super) const PATHS: [&str; 5] = [VIEW, SUBSCRIBE, IDENTIFY, REGISTRATION, super::status::STATUS];
+
+/// Resolves the token with this secret.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct TokenLookup(pub Secret);
+
+impl super::request::Request for TokenLookup {
+    const PATH: &'static str = "/identify/2";
+    /// With the age of the server's state.
+    type Response = (TokenResolution, Duration);
+}
+
+/// Asks for the caller's own node.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct RegistrationRequest;
+
+impl super::request::Request for RegistrationRequest {
+    const PATH: &'static str = "/registration";
+    type Response = Registration;
+}
 
 /// Identifies a sequence of catalog states. A new cluster, a recovery and a restore each start another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,7 +68,7 @@ pub struct ViewRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
     /// Requests one update, once the view differs at `min_index` or later. Replaces an earlier watch of the same scope.
-    Watch { sent: u64, view: AskedToFollow, min_index: Index },
+    Watch { sent: u64, view: WatchedView, min_index: Index },
     /// Requests [`Content::Unchanged`].
     Heartbeat { sent: u64 },
 }

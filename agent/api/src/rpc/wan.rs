@@ -25,7 +25,6 @@ pub const SAVE: &str = "/wan/save";
 pub const RELAY_PART: &str = "/relay/part/2";
 /// From a client agent: as `/save/2`, with the name of a datacenter after the token.
 pub const RELAY_SAVE: &str = "/relay/save";
-pub(super) const PATHS: [&str; 6] = [REQUEST, ROWS, HELLO, SAVE, RELAY_PART, RELAY_SAVE];
 
 /// Whether a path is for connections between datacenters.
 pub fn is_remote(path: &str) -> bool {

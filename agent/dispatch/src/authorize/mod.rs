@@ -28,8 +28,8 @@ use lictor_api::call::{AgentAction, Read, Reply, Subject};
 use lictor_api::http::acl::{MISSING_RULE, denied, token_error};
 use lictor_api::http::answer;
 use lictor_api::http::route::Permission;
-use lictor_api::rpc::Told;
-use lictor_api::rpc::request::TokenLookup;
+use lictor_api::rpc::TokenResolution;
+use lictor_api::rpc::views::TokenLookup;
 use lictor_api::rpc::wan::WanError;
 use lictor_catalog::acl::{Access, Denied, PolicyTemplate, Resource, Right};
 use lictor_catalog::model::{Grants, TemplatedPolicy};
@@ -168,16 +168,16 @@ async fn freshest_identity<H: Host>(
     policy: Policy<'_>,
     secret: &str,
     timeout: Duration,
-) -> Option<(Told, Duration)> {
+) -> Option<(TokenResolution, Duration)> {
     let mut unconfirmed = Vec::new();
-    let judge = |(token, age): (Told, Duration)| {
+    let judge = |(token, age): (TokenResolution, Duration)| {
         if age.is_zero() {
             return Verdict::Accept((token, age));
         }
         unconfirmed.push((token, age));
         Verdict::Outdated
     };
-    let confirmed = servers::request(host, policy, &TokenLookup(secret), timeout, judge).await;
+    let confirmed = servers::request(host, policy, &TokenLookup(secret.to_owned().into()), timeout, judge).await;
     confirmed.ok().or_else(|| unconfirmed.into_iter().min_by_key(|(_, age)| *age))
 }
 

@@ -13,7 +13,7 @@ use lictor_api::acl::Permissions;
 use lictor_api::call::{Blocking, Consistency, Encoding, Read, Subject};
 use lictor_api::hub::{Found, Unheard};
 use lictor_api::rpc::views::{Content, Duplex, History, Registration, Request, Stamp, Update, ViewRequest};
-use lictor_api::rpc::{self, AskedToFollow, Told};
+use lictor_api::rpc::{self, TokenResolution, WatchedView};
 use lictor_catalog::{Index, Scope};
 use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
@@ -71,7 +71,7 @@ pub(crate) async fn fetch<H: ClusterMember>(host: &H, request: ViewRequest) -> R
     let (view, age) = recent_view(host, max_age).await?;
     if scope.estimate_size(&view.store) >= host.state().thresholds.large {
         // The hub has this state or a later one, and shares the work between agents.
-        let watch = AskedToFollow { scope: scope.clone(), known: None };
+        let watch = WatchedView { scope: scope.clone(), known: None };
         let response = next_change(host, &watch, token.reveal(), None).await;
         // Agents depend on fetches when there is no room for their watches.
         if let Some(response) = response.filter(|response| !matches!(response.content, Content::Overloaded(_))) {
@@ -89,7 +89,7 @@ pub(crate) async fn fetch<H: ClusterMember>(host: &H, request: ViewRequest) -> R
     Ok(response.encode(host, token.reveal(), sent, age))
 }
 
-pub(crate) async fn identify<H: Host>(host: &H, secret: &str) -> Result<(Told, Duration), Unserved> {
+pub(crate) async fn identify<H: Host>(host: &H, secret: &str) -> Result<(TokenResolution, Duration), Unserved> {
     let (view, age) = recent_view(host, Duration::ZERO).await?;
     let look_up = |view: &View| host.resolver().look_up(view.store.acl(), secret, host.unix_ms());
     let found = look_up(&view);
@@ -194,7 +194,7 @@ async fn confirm<H: Host>(host: &H, view: Arc<View>, is_settled: bool, watches: 
 }
 
 /// The content and rows of the hub's result for a watch.
-fn decode_change(watch: &AskedToFollow, version: u64, body: &Bytes) -> Option<(Content, Bytes)> {
+fn decode_change(watch: &WatchedView, version: u64, body: &Bytes) -> Option<(Content, Bytes)> {
     let (nodes, rows) = postcard::take_from_bytes(body).ok()?;
     let scope = watch.scope.clone();
     let content = match nodes {
@@ -207,11 +207,11 @@ fn decode_change(watch: &AskedToFollow, version: u64, body: &Bytes) -> Option<(C
 /// Waits until a view differs from what the client has. `None`: this server cannot serve it.
 async fn next_change<H: Host>(
     host: &H,
-    watch: &AskedToFollow,
+    watch: &WatchedView,
     token: &str,
     subscription: Option<&Watches>,
 ) -> Option<Response> {
-    let AskedToFollow { scope, known } = watch;
+    let WatchedView { scope, known } = watch;
     let acl = host.resolver().config();
     // Heartbeats notice changed ACLs, but not that the token of a prepared query has expired.
     let needs_ttl = acl.enabled && (subscription.is_none() || matches!(scope, Scope::Prepared(_)));

@@ -7,7 +7,7 @@ use super::state::RECOVERY;
 use crate::forward;
 use crate::host::{Host, sleep};
 use crate::servers::{self, Policy, Urgency, Verdict};
-use lictor_api::rpc::monitor::PROTECTED;
+use lictor_api::rpc::monitor::ProtectedRequest;
 use lictor_catalog::Status;
 use lictor_catalog::model::ServiceId;
 use lictor_core::act::AgentAction;
@@ -81,5 +81,5 @@ async fn request<H: Host>(host: &H) -> Option<Vec<ServiceId>> {
     }
     let judge = |protected: Option<_>| protected.map_or(Verdict::Next, Verdict::Accept);
     let policy = Policy::read(Urgency::Background);
-    servers::send(host, policy, |link| async move { link.get(PROTECTED, TIMEOUT).await }, judge).await.ok()
+    servers::request(host, policy, &ProtectedRequest, TIMEOUT, judge).await.ok()
 }

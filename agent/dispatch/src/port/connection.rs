@@ -12,7 +12,7 @@ use lictor_api::acl::Permissions;
 use lictor_api::ca::identity::AgentIdentity;
 use lictor_api::rpc::views::{Content, HomeStatus};
 use lictor_api::rpc::wan::Greeting;
-use lictor_api::rpc::{AskedPart, Hello};
+use lictor_api::rpc::{Hello, RowsRequest};
 use lictor_catalog::model::folded;
 use lictor_catalog::{Scope, Store};
 use lictor_core::view::View;
@@ -228,9 +228,9 @@ impl PeerConnection {
         &self,
         host: &H,
         view: &View,
-        request: &AskedPart,
+        request: &RowsRequest,
     ) -> Result<Filtered<Store>, PortError> {
-        let AskedPart { scope, token, .. } = request;
+        let RowsRequest { scope, token, .. } = request;
         let is_own = |node: &str| self.hello().is_some_and(|hello| folded(&hello.name) == folded(node));
         match scope {
             Scope::Node(node) if is_own(node) && self.owns(host, view, node, token) => {

@@ -12,7 +12,7 @@ use crate::host::{ClusterMember, Host, with_timeout};
 use crate::servers::gossip;
 use lictor_api::acl::Principal;
 use lictor_api::call::AgentAction;
-use lictor_api::rpc::AskedCertificate;
+use lictor_api::rpc::CertificateRequest;
 use lictor_api::rpc::credentials::{AdmissionRequest, Credentials, KEYS_WAIT, KeysRequest, KeysResponse};
 use lictor_catalog::command::CREDENTIALS_LEVEL;
 use lictor_catalog::model::Secret;
@@ -144,7 +144,7 @@ impl PeerConnection {
     }
 
     /// The request's own token is a credential too.
-    pub fn check_enrolment<H: ClusterMember>(&self, host: &H, request: &AskedCertificate) -> Result<(), PortError> {
+    pub fn check_enrolment<H: ClusterMember>(&self, host: &H, request: &CertificateRequest) -> Result<(), PortError> {
         if self.lacks_key(host) && !is_token(host, &host.view(), &request.token) {
             return refuse(host, PortError::NoCredential, Some(&request.node));
         }

@@ -19,7 +19,7 @@ use lictor_api::call::filter::Filter;
 use lictor_api::call::filter::shape::LOGIN;
 use lictor_api::conditions::Source;
 use lictor_api::http::acl::invitations::is_plain_name;
-use lictor_api::rpc::{AskedCertificate, AskedSettings};
+use lictor_api::rpc::{CertificateRequest, SettingsRequest};
 use lictor_base::time::format_duration;
 use lictor_catalog::Authorizer as _;
 use lictor_catalog::acl::{Access, Resource};
@@ -87,7 +87,7 @@ struct Credentials {
 /// A certificate for a client agent in DER, signed by the result of [`issuer`].
 pub fn certificate<H: Host>(
     host: &H,
-    request: &AskedCertificate,
+    request: &CertificateRequest,
     (authority, identity): (Arc<Authority>, AgentIdentity),
 ) -> Result<Vec<u8>, EnrolmentError> {
     let authority = intermediate::limited(&authority, &host.view().store, host.unix_ms() / 1000);
@@ -106,7 +106,7 @@ pub fn certificate<H: Host>(
 /// Authorizes a request for a certificate, and returns the CA that signs it and whom it identifies.
 pub fn issuer<H: Host>(
     host: &H,
-    request: &AskedCertificate,
+    request: &CertificateRequest,
 ) -> Result<(Arc<Authority>, AgentIdentity), EnrolmentError> {
     let config = &host.facts().config;
     let view = host.view();
@@ -142,7 +142,7 @@ pub fn issuer<H: Host>(
 /// `key` is the primary gossip key. `machine` is the secret ID by which a retry is recognized.
 pub async fn settings_for<H: Host>(
     host: &H,
-    request: &AskedSettings,
+    request: &SettingsRequest,
     machine: Uuid,
     key: Option<&Key>,
 ) -> Result<String, EnrolmentError> {
@@ -197,7 +197,7 @@ pub async fn settings_for<H: Host>(
 }
 
 /// A machine that is refused opens no port, so only the servers can report it.
-fn report_refusal<H: Host>(host: &H, request: &AskedSettings, machine: Uuid, error: &EnrolmentError) {
+fn report_refusal<H: Host>(host: &H, request: &SettingsRequest, machine: Uuid, error: &EnrolmentError) {
     if matches!(error, EnrolmentError::Unserved(_) | EnrolmentError::NoToken) {
         return;
     }
@@ -217,7 +217,7 @@ fn report_refusal<H: Host>(host: &H, request: &AskedSettings, machine: Uuid, err
 async fn redeem_jwt<H: Host>(
     host: &H,
     authorization: &Authorization,
-    request: &AskedSettings,
+    request: &SettingsRequest,
     machine: Uuid,
 ) -> Result<Credentials, EnrolmentError> {
     let claims = claims(authorization, host.state().issuers.as_ref(), &request.token, host.unix_ms() / 1000).await?;

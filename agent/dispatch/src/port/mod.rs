@@ -43,10 +43,16 @@ use bytes::Bytes;
 use lictor_api::acl::{PERMISSION_DENIED, TokenError};
 use lictor_api::call::Method;
 use lictor_api::http::registration;
-use lictor_api::rpc::status::STATUS;
-use lictor_api::rpc::views::{IDENTIFY, REGISTRATION, SUBSCRIBE, VIEW};
+use lictor_api::rpc::credentials::{AdmissionRequest, KeysRequest};
+use lictor_api::rpc::leader::{ContactsRequest, PromptnessRequest, SuspectsRequest};
+use lictor_api::rpc::monitor::ProtectedRequest;
+use lictor_api::rpc::request::Request as _;
+use lictor_api::rpc::restore::{RestoreTargetRequest, SaveBeforeRestoreRequest};
+use lictor_api::rpc::servers::ServersRequest;
+use lictor_api::rpc::status::StatusRequest;
+use lictor_api::rpc::views::{RegistrationRequest, SUBSCRIBE, TokenLookup, VIEW};
 use lictor_api::rpc::{
-    self, Answered, AskedPart, CALLS, Forwarded, Malformed, Message, Submission, Submitted, decode_request,
+    self, Answered, Forwarded, Malformed, Message, Paths, RowsRequest, Submission, Submitted, decode_request,
     wan as remote,
 };
 use lictor_consensus::COMMAND_BYTES_MAX;
@@ -129,47 +135,50 @@ pub enum Unary {
     RestoreTarget,
 }
 
-impl Endpoint {
-    fn of(path: &str) -> Option<Self> {
-        Some(match path {
-            "/certificate" => Self::Certificate,
-            "/settings" => Self::Settings,
-            rpc::refresh::REFRESH => Self::Refresh,
-            "/hello" => Self::Hello,
-            "/call" => Self::Unary(Unary::Call),
-            CALLS => Self::Calls,
-            rpc::SUBMIT => Self::Unary(Unary::Submit),
-            IDENTIFY => Self::Unary(Unary::Identify),
-            rpc::PART => Self::Unary(Unary::Part { current: false }),
-            rpc::CURRENT_PART => Self::Unary(Unary::Part { current: true }),
-            VIEW => Self::Unary(Unary::View),
-            REGISTRATION => Self::Unary(Unary::Registration),
-            rpc::servers::SERVERS => Self::Unary(Unary::Servers),
-            STATUS => Self::Unary(Unary::Status),
-            rpc::ECHO => Self::Unary(Unary::Echo),
-            rpc::monitor::MONITOR => Self::Unary(Unary::Monitor),
-            rpc::monitor::RELAYED_MONITOR => Self::Unary(Unary::RelayedMonitor),
-            rpc::monitor::PROTECTED => Self::Unary(Unary::Protected),
-            rpc::leader::CONTACTS => Self::Unary(Unary::Contacts),
-            rpc::leader::SUSPECTS => Self::Unary(Unary::Suspects),
-            rpc::leader::PROMPTNESS => Self::Unary(Unary::Promptness),
-            rpc::credentials::ADMISSION => Self::Unary(Unary::Admission),
-            rpc::credentials::KEYS => Self::Unary(Unary::Keys),
-            rpc::restore::RESTORE_TARGET => Self::Unary(Unary::RestoreTarget),
-            SUBSCRIBE => Self::Subscribe,
-            rpc::SAVE | remote::SAVE => Self::Save,
-            rpc::SAVE_BEFORE_RESTORE => Self::SaveBeforeRestore,
-            remote::HELLO => Self::RemoteHello,
-            remote::REQUEST | remote::ROWS => Self::Unary(Unary::Remote),
-            remote::RELAY_PART => Self::Unary(Unary::RelayPart),
-            remote::RELAY_SAVE => Self::RelaySave,
-            "/letters" => Self::Letters,
-            "/state" => Self::State,
-            "/bootstrap" => Self::Bootstrap,
-            rpc::REPLICA => Self::Replica,
-            _ => return None,
-        })
-    }
+/// Every path of this release.
+const ENDPOINTS: &[(&str, Endpoint)] = &[
+    ("/hello", Endpoint::Hello),
+    ("/call", Endpoint::Unary(Unary::Call)),
+    ("/letters", Endpoint::Letters),
+    ("/state", Endpoint::State),
+    ("/bootstrap", Endpoint::Bootstrap),
+    ("/certificate", Endpoint::Certificate),
+    ("/settings", Endpoint::Settings),
+    (rpc::SUBMIT, Endpoint::Unary(Unary::Submit)),
+    (rpc::PART, Endpoint::Unary(Unary::Part { current: false })),
+    (rpc::CURRENT_PART, Endpoint::Unary(Unary::Part { current: true })),
+    (rpc::SAVE, Endpoint::Save),
+    (SaveBeforeRestoreRequest::PATH, Endpoint::SaveBeforeRestore),
+    (rpc::CALLS, Endpoint::Calls),
+    (rpc::REPLICA, Endpoint::Replica),
+    (rpc::ECHO, Endpoint::Unary(Unary::Echo)),
+    (ContactsRequest::PATH, Endpoint::Unary(Unary::Contacts)),
+    (SuspectsRequest::PATH, Endpoint::Unary(Unary::Suspects)),
+    (PromptnessRequest::PATH, Endpoint::Unary(Unary::Promptness)),
+    (AdmissionRequest::PATH, Endpoint::Unary(Unary::Admission)),
+    (KeysRequest::PATH, Endpoint::Unary(Unary::Keys)),
+    (rpc::refresh::REFRESH, Endpoint::Refresh),
+    (RestoreTargetRequest::PATH, Endpoint::Unary(Unary::RestoreTarget)),
+    (ServersRequest::PATH, Endpoint::Unary(Unary::Servers)),
+    (VIEW, Endpoint::Unary(Unary::View)),
+    (SUBSCRIBE, Endpoint::Subscribe),
+    (TokenLookup::PATH, Endpoint::Unary(Unary::Identify)),
+    (RegistrationRequest::PATH, Endpoint::Unary(Unary::Registration)),
+    (StatusRequest::PATH, Endpoint::Unary(Unary::Status)),
+    (remote::REQUEST, Endpoint::Unary(Unary::Remote)),
+    (remote::ROWS, Endpoint::Unary(Unary::Remote)),
+    (remote::HELLO, Endpoint::RemoteHello),
+    (remote::SAVE, Endpoint::Save),
+    (remote::RELAY_PART, Endpoint::Unary(Unary::RelayPart)),
+    (remote::RELAY_SAVE, Endpoint::RelaySave),
+    (rpc::monitor::MONITOR, Endpoint::Unary(Unary::Monitor)),
+    (rpc::monitor::RELAYED_MONITOR, Endpoint::Unary(Unary::RelayedMonitor)),
+    (ProtectedRequest::PATH, Endpoint::Unary(Unary::Protected)),
+];
+
+/// The response to a greeting.
+pub fn paths() -> Paths {
+    Paths::new(&Vec::from_iter(ENDPOINTS.iter().map(|(path, _)| *path)))
 }
 
 impl Unary {
@@ -283,7 +292,10 @@ pub enum PortError {
 
 /// Decides whether a caller may use a path, before the body is read.
 pub fn admit<H: ClusterMember>(host: &H, connection: &PeerConnection, path: &str) -> Result<Endpoint, PortError> {
-    let endpoint = Endpoint::of(path).ok_or_else(|| PortError::Path(path.to_owned()))?;
+    let Some(&(_, endpoint)) = ENDPOINTS.iter().find(|(known, _)| *known == path) else {
+        return Err(PortError::Path(path.to_owned()));
+    };
+
     match endpoint {
         // These carry their own credential.
         Endpoint::Certificate | Endpoint::Settings | Endpoint::Refresh => {
@@ -342,6 +354,7 @@ pub async fn serve<H: ClusterMember>(
     if let Some(class) = request.class() {
         admission::start(host, class, connection.name()).await?;
     }
+
     let response = match request {
         Unary::Call | Unary::BatchedCall => {
             let batched = request == Unary::BatchedCall;
@@ -353,8 +366,11 @@ pub async fn serve<H: ClusterMember>(
             drop(body);
             rpc::encode(&Box::pin(submission::submit(host, connection, Submission { token, ..submission }, size)).await)
         }
-        Unary::Identify => rpc::encode(&views::identify(host, &decode_request::<String>(&body)?).await?),
-        Unary::Part { current } => part(host, connection, AskedPart { current, ..decode_request(&body)? }).await?,
+        Unary::Identify => {
+            let TokenLookup(secret) = decode_request(&body)?;
+            TokenLookup::encode_response(&views::identify(host, secret.reveal()).await?)
+        }
+        Unary::Part { current } => part(host, connection, RowsRequest { current, ..decode_request(&body)? }).await?,
         Unary::Remote => {
             let from = connection.remote().ok_or(PortError::NoHello)?;
             let request = decode_request(&body)?;
@@ -366,24 +382,31 @@ pub async fn serve<H: ClusterMember>(
             rows::encode(Box::pin(rows::part(host, &datacenter, request)).await)
         }
         Unary::View => views::fetch(host, decode_request(&body)?).await?,
-        Unary::Registration => rpc::encode(&views::registration(host, connection.node(&host.view().store))?),
-        Unary::Servers => rpc::encode(&servers::list(host, connection)?),
+        Unary::Registration => {
+            RegistrationRequest::encode_response(&views::registration(host, connection.node(&host.view().store))?)
+        }
+        Unary::Servers => ServersRequest::encode_response(&servers::list(host, connection)?),
         Unary::Echo => body,
         Unary::Admission => {
-            rpc::encode(&Box::pin(credentials::admit_server(host, connection, decode_request(&body)?)).await?)
+            Box::pin(credentials::admit_server(host, connection, decode_request(&body)?)).await?;
+            AdmissionRequest::encode_response(&())
         }
-        Unary::Keys => rpc::encode(&Box::pin(credentials::changed_keys(host, decode_request(&body)?)).await?),
+        Unary::Keys => {
+            KeysRequest::encode_response(&Box::pin(credentials::changed_keys(host, decode_request(&body)?)).await?)
+        }
         Unary::RestoreTarget => {
-            rpc::encode(&Box::pin(restore_plan::own_target(host, &decode_request::<String>(&body)?)).await?)
+            let RestoreTargetRequest(token) = decode_request(&body)?;
+            RestoreTargetRequest::encode_response(&Box::pin(restore_plan::own_target(host, token.reveal())).await?)
         }
-        Unary::Promptness => rpc::encode(&Box::pin(promptness(host)).await),
+        Unary::Promptness => PromptnessRequest::encode_response(&Box::pin(promptness(host)).await),
         Unary::Contacts => {
-            let nodes: Vec<_> = decode_request(&body)?;
-            rpc::encode(&host.state().contacts.ages(&nodes, host.now()))
+            let ContactsRequest(nodes) = decode_request(&body)?;
+            ContactsRequest::encode_response(&host.state().contacts.ages(&nodes, host.now()))
         }
         Unary::Suspects => {
-            host.state().contacts.set_suspects(decode_request(&body)?, host.now());
-            rpc::encode(&host.state().contacts.is_overloaded(host.now()))
+            let SuspectsRequest(suspects) = decode_request(&body)?;
+            host.state().contacts.set_suspects(suspects, host.now());
+            SuspectsRequest::encode_response(&host.state().contacts.is_overloaded(host.now()))
         }
         Unary::Monitor => {
             let report = rpc::monitor::Report::decode(&body)?;
@@ -395,8 +418,10 @@ pub async fn serve<H: ClusterMember>(
             let (node, report): (String, Bytes) = rpc::decode(&body)?;
             leader::receive(host, Some(&node), false, rpc::monitor::Report::decode(&report)?).encode()
         }
-        Unary::Protected => rpc::encode(&leader::protected(host, connection.node(&host.view().store))),
-        Unary::Status => rpc::encode(&status::of(host, connection.node(&host.view().store))),
+        Unary::Protected => {
+            ProtectedRequest::encode_response(&leader::protected(host, connection.node(&host.view().store)))
+        }
+        Unary::Status => StatusRequest::encode_response(&status::of(host, connection.node(&host.view().store))),
     };
     Ok(response.into())
 }
@@ -418,8 +443,22 @@ fn caught_up(view: Arc<View>) -> Result<Arc<View>, Unserved> {
     if view.caught_up { Ok(view) } else { Err(Unserved::NotCaughtUp) }
 }
 
-async fn part<H: Host>(host: &H, connection: &PeerConnection, request: AskedPart) -> Result<Bytes, PortError> {
+async fn part<H: Host>(host: &H, connection: &PeerConnection, request: RowsRequest) -> Result<Bytes, PortError> {
     let view = if request.current { confirmed_view(host, host.now() + QUORUM_TIMEOUT).await? } else { host.view() };
     let rows = connection.rows(host, &*caught_up(view)?, &request)?;
     Ok(rows.encode(request.known))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_greeting_lists_the_paths_in_their_order() {
+        let expected = "/hello /call /letters /state /bootstrap /certificate /settings /submit/2 /part/3 /part/current \
+            /save/2 /save/before-restore /calls /replica /echo /contacts /suspects /promptness /admission /keys \
+            /refresh /restore/target /servers /view/2 /subscribe/5 /identify/2 /registration /status /wan /wan/2 \
+            /wan/hello /wan/save /relay/part/2 /relay/save /monitor/2 /monitor/relayed /protected";
+        assert_eq!(Bytes::from(paths()), expected.replace(' ', "\n"));
+    }
 }

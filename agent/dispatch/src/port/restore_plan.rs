@@ -10,9 +10,7 @@ use crate::forward::{self, CALL_TIMEOUT, confirmed_view, with_retries};
 use crate::host::{Attempt, ClusterMember, Operation};
 use crate::servers::{self, Policy, Prefer, Traffic, Urgency, Verdict};
 use lictor_api::call::{Reply, RestoreOptions};
-use lictor_api::rpc;
-use lictor_api::rpc::request::EncodedRequest;
-use lictor_api::rpc::restore::{RESTORE_TARGET, RestoreTarget};
+use lictor_api::rpc::restore::{RestoreTarget, RestoreTargetRequest};
 use lictor_api::rpc::transport::RpcError;
 use lictor_base::list::short_list;
 use lictor_catalog::command::DATA_RESTORE_LEVEL;
@@ -152,9 +150,9 @@ async fn fetch_target<H: ClusterMember>(host: &H, token: &str) -> Result<Restore
         });
     }
 
-    let request = EncodedRequest(RESTORE_TARGET, rpc::encode(&token));
+    let request = RestoreTargetRequest(token.to_owned().into());
     let policy = Policy { prefer: Prefer::Leader, traffic: Traffic::Blocking, ..Policy::read(Urgency::Caller) };
-    Ok(rpc::decode(&servers::request(host, policy, &request, CALL_TIMEOUT, Verdict::Accept).await?)?)
+    servers::request(host, policy, &request, CALL_TIMEOUT, Verdict::Accept).await
 }
 
 /// On a server.

@@ -4,7 +4,7 @@ use super::state::{Choice, Observation, Operation, Policy, Prefer, Problem, READ
 use super::{Link, connections, probe, table};
 use crate::host::{Host, unless, with_timeout};
 use futures_util::FutureExt as _;
-use lictor_api::rpc::request::Request;
+use lictor_api::rpc::request::Exchange;
 use lictor_api::rpc::transport::RpcError;
 use lictor_base::time::Instant;
 use lictor_core::unserved::Unserved;
@@ -71,7 +71,7 @@ pub async fn send<'a, H: Host, R, T, F: Future<Output = Result<R, RpcError>>>(
 }
 
 /// As [`send`], for a request that is the same for every server. Each may take `timeout`.
-pub(crate) async fn request<H: Host, R: Request, T>(
+pub(crate) async fn request<H: Host, R: Exchange, T>(
     host: &H,
     policy: Policy<'_>,
     request: &R,

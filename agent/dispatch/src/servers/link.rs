@@ -4,10 +4,10 @@ use super::state::{Choice, Observation, Problem, Traffic, Urgency};
 use super::table;
 use crate::host::Host;
 use bytes::Bytes;
-use lictor_api::rpc::request::{EncodedRequest, Request};
+use lictor_api::rpc::SHARED_BODY_MAX;
+use lictor_api::rpc::request::Exchange;
 use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind, RpcError, RpcRequest, RpcResponse};
-use lictor_api::rpc::views::{REGISTRATION, Registration};
-use lictor_api::rpc::{self, SHARED_BODY_MAX};
+use lictor_api::rpc::views::{Registration, RegistrationRequest};
 use lictor_core::unserved::Unserved;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -44,23 +44,14 @@ impl<'a, H: Host> Link<'a, H> {
         self.choice.key.server
     }
 
-    pub(crate) async fn send<R: Request>(&self, request: &R, timeout: Duration) -> Result<R::Response, RpcError> {
+    pub(crate) async fn send<R: Exchange>(&self, request: &R, timeout: Duration) -> Result<R::Response, RpcError> {
         request.decode(self.send_encoded(request.path(), request.encode(), timeout).await?)
-    }
-
-    /// Sends a request that has no body.
-    pub(crate) async fn get<T: serde::de::DeserializeOwned>(
-        &self,
-        path: &'static str,
-        timeout: Duration,
-    ) -> Result<T, RpcError> {
-        Ok(rpc::decode(&self.send(&EncodedRequest(path, Bytes::new()), timeout).await?)?)
     }
 
     /// The age of the server's state, and this agent's node in it. It passes no gate at the server, so it is also the
     /// probe.
     pub(crate) async fn registration(&self, timeout: Duration) -> Result<Registration, RpcError> {
-        let registration: Registration = self.get(REGISTRATION, timeout).await?;
+        let registration = self.send(&RegistrationRequest, timeout).await?;
         self.record(Observation::Confirmation(self.host.now() - registration.stamp.age));
         Ok(registration)
     }

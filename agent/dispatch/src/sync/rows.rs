@@ -6,7 +6,7 @@ use crate::host::Host;
 use crate::servers::state::READ_TIMEOUT;
 use crate::servers::{self, Policy, Urgency, Verdict};
 use lictor_api::acl::{Permissions, TokenError};
-use lictor_api::rpc::AskedPart;
+use lictor_api::rpc::RowsRequest;
 use lictor_base::backoff::Backoff;
 use lictor_catalog::model::{Secret, folded};
 use lictor_catalog::store::Scope;
@@ -23,7 +23,7 @@ const RETRIES_MAX: usize = 6;
 /// The rows of a scope that a token may see, from this server's view or from a server; `None` if none can send them
 /// now.
 async fn fetch_rows<H: Host>(host: &H, scope: &Scope, token: &str) -> Option<Store> {
-    let request = AskedPart { scope: scope.clone(), known: None, token: token.to_owned(), current: false };
+    let request = RowsRequest { scope: scope.clone(), known: None, token: token.to_owned(), current: false };
     if host.facts().config.server {
         let view = host.view();
         return if view.caught_up { visible_rows(host, &view, scope, token).ok() } else { None };
@@ -53,12 +53,12 @@ pub(crate) fn of_own_node(view: &View, node: &str) -> Filtered<Store> {
 }
 
 /// Requests rows from the servers. `Some(None)`: they still have the known fingerprint.
-async fn request_from_servers<H: Host>(host: &H, request: &AskedPart) -> Option<Option<Store>> {
+async fn request_from_servers<H: Host>(host: &H, request: &RowsRequest) -> Option<Option<Store>> {
     servers::request(host, Policy::read(Urgency::Background), request, READ_TIMEOUT, Verdict::Accept).await.ok()
 }
 
 /// One attempt to get this node's rows in the catalog, or to confirm that they are unchanged.
-async fn try_own_rows<H: Host>(host: &H, request: &AskedPart) -> Option<FetchResult> {
+async fn try_own_rows<H: Host>(host: &H, request: &RowsRequest) -> Option<FetchResult> {
     if follows_log(host) {
         let view = confirmed_view(host, host.now() + READ_TIMEOUT).await.ok()?;
         return view.caught_up.then(|| FetchResult::Rows(Box::new(view.store.clone())));
@@ -71,7 +71,7 @@ async fn try_own_rows<H: Host>(host: &H, request: &AskedPart) -> Option<FetchRes
 /// old state for the current one. `on_retry` is called before each retry.
 pub async fn fetch_own_rows<H: Host>(host: &H, known: Option<u64>, on_retry: impl Fn() + Sync) -> Option<FetchResult> {
     let scope = Scope::Node(host.facts().node_name.to_string());
-    let request = AskedPart { scope, known, token: host.resolver().credential(&Credential::Agent), current: true };
+    let request = RowsRequest { scope, known, token: host.resolver().credential(&Credential::Agent), current: true };
     let mut backoff = RETRY;
     for _ in 0..RETRIES_MAX {
         let leadership = host.leadership();

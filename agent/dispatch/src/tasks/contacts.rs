@@ -5,17 +5,14 @@ use super::LOG;
 use crate::host::Host;
 use crate::servers::Link;
 use crate::state::State;
-use bytes::Bytes;
 use futures_util::future::{join, join_all};
 use lictor_api::call::AgentAction;
-use lictor_api::rpc;
-use lictor_api::rpc::leader::{CONTACTS, CONTACTS_MAX, SUSPECTS};
-use lictor_api::rpc::request::EncodedRequest;
+use lictor_api::rpc::leader::{CONTACTS_MAX, ContactsRequest, SuspectsRequest};
+use lictor_api::rpc::request::Request;
 use lictor_base::time::Instant;
 use lictor_core::contacts::{SilenceReport, Suspects};
 use lictor_core::effect::Answer;
 use lictor_core::view::{OUTDATED_AFTER, Server};
-use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use uuid::Uuid;
@@ -109,10 +106,10 @@ async fn report_silence<H: Host>(host: &H, state: &State) {
 /// Sends the suspects to the other servers. Returns whether any of them is overloaded.
 async fn share_suspects<H: Host>(host: &H, suspects: &Suspects) -> bool {
     // The rest get their turn once these have failed.
-    let body = rpc::encode(&Vec::from_iter(suspects.iter().take(BATCH_MAX)));
+    let first = &suspects[..suspects.len().min(BATCH_MAX)];
     let servers = host.view().servers.to_vec();
     let others = servers.iter().filter(|server| server.id != host.facts().node_id);
-    let responses = join_all(others.map(|server| request(host, server, SUSPECTS, body.clone()))).await;
+    let responses = join_all(others.map(|server| request(host, server, SuspectsRequest(first.to_vec())))).await;
     responses.contains(&Some(true))
 }
 
@@ -134,8 +131,9 @@ async fn collect<H: Host>(host: &H, nodes: &[Uuid]) -> Collection {
 
     let others = servers.iter().filter(|server| server.id != host.facts().node_id);
     let batches = Vec::from_iter(others.flat_map(|server| nodes.chunks(BATCH_MAX).map(move |batch| (server, batch))));
-    let requests = batches.iter().map(|(server, batch)| request(host, server, CONTACTS, rpc::encode(batch)));
-    let responses: Vec<Option<Vec<(Uuid, Duration)>>> = join_all(requests).await;
+    let requests = batches.iter().map(|(server, batch)| request(host, server, ContactsRequest(batch.to_vec())));
+    let responses = join_all(requests).await;
+
     let mut missing = None;
     for ((server, _), response) in batches.iter().zip(responses) {
         match response {
@@ -152,13 +150,6 @@ async fn collect<H: Host>(host: &H, nodes: &[Uuid]) -> Collection {
 }
 
 /// Returns `None` if the server does not respond.
-async fn request<H: Host, T: DeserializeOwned>(
-    host: &H,
-    server: &Server,
-    path: &'static str,
-    body: Bytes,
-) -> Option<T> {
-    let request = EncodedRequest(path, body);
-    let response = Link::background(host, server.address.parse().ok()?).send(&request, TIMEOUT).await.ok()?;
-    rpc::decode(&response).ok()
+async fn request<H: Host, R: Request>(host: &H, server: &Server, request: R) -> Option<R::Response> {
+    Link::background(host, server.address.parse().ok()?).send(&request, TIMEOUT).await.ok()
 }

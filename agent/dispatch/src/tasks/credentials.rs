@@ -8,9 +8,7 @@ use crate::servers::state::READ_TIMEOUT;
 use crate::servers::{self, Link, Policy, Traffic, Urgency, Verdict};
 use futures_util::future::join_all;
 use lictor_api::call::AgentAction;
-use lictor_api::rpc;
-use lictor_api::rpc::credentials::{ADMISSION, AdmissionRequest, KEYS, KEYS_WAIT, KeysRequest, KeysResponse};
-use lictor_api::rpc::request::EncodedRequest;
+use lictor_api::rpc::credentials::{AdmissionRequest, KEYS_WAIT, KeysRequest};
 use lictor_api::rpc::transport::RpcError;
 use lictor_base::backoff::Backoff;
 use lictor_core::server::tags::ServerTags;
@@ -53,7 +51,6 @@ async fn send_admission<H: Host>(host: &H) -> Option<String> {
         servers::gossip::server_members(&local).partition(|member| member.id == host.facts().node_id);
     let token = host.resolver().tokens().for_agent().clone();
     let request = AdmissionRequest::new(own.first()?, &[&token, &host.resolver().config().initial_management]);
-    let request = EncodedRequest(ADMISSION, rpc::encode(&request));
 
     let established = others.into_iter().filter_map(ServerTags::of).filter(|tags| tags.cluster.is_some());
     let links = Vec::from_iter(established.map(|tags| Link::background(host, tags.rpc)));
@@ -96,10 +93,10 @@ async fn changed_keys<H: Host>(host: &H) -> Result<Option<Vec<Key>>, RpcError> {
     let own = host.state().gossip_keys.borrow().clone();
     let id = host.secret();
     let fingerprints = own.iter().map(Key::fingerprint).collect();
-    let request = EncodedRequest(KEYS, rpc::encode(&KeysRequest { id, fingerprints }));
+    let request = KeysRequest { id, fingerprints };
 
     let policy = Policy { traffic: Traffic::Blocking, ..Policy::read(Urgency::Background) };
     let response = servers::request(host, policy, &request, KEYS_WAIT + CALL_TIMEOUT, Verdict::Accept).await?;
-    let Some(sealed) = rpc::decode::<KeysResponse>(&response)? else { return Ok(None) };
+    let Some(sealed) = response else { return Ok(None) };
     own.iter().find_map(|key| key.open(&sealed, id)).map(Some).ok_or(RpcError::Lost)
 }

@@ -4,7 +4,7 @@ use crate::host::Host;
 use crate::servers::Link;
 use futures_util::future::join_all;
 use lictor_api::rpc::Failed;
-use lictor_api::rpc::status::{STATUS, ServerStatus};
+use lictor_api::rpc::status::{ServerStatus, StatusRequest};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ pub(crate) fn steady_for<H: Host>(host: &H) -> Duration {
 }
 
 pub(crate) async fn server_status<H: Host>(host: &H, server: SocketAddr) -> Result<ServerStatus, Failed> {
-    Link::background(host, server).get(STATUS, TIMEOUT).await.map_err(Failed::from)
+    Link::background(host, server).send(&StatusRequest, TIMEOUT).await.map_err(Failed::from)
 }
 
 /// The Unix time in ms that a majority of the voters has reached, if they agree on it.

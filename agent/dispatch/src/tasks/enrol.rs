@@ -8,7 +8,7 @@ use crate::state::leaves::RENEWAL_BACKOFF;
 use crate::{forward, servers};
 use lictor_api::acl::{PERMISSION_DENIED, TOKEN_NOT_FOUND};
 use lictor_api::rpc::transport::RpcError;
-use lictor_api::rpc::{AskedCertificate, Failed};
+use lictor_api::rpc::{CertificateRequest, Failed};
 use lictor_base::backoff::Backoff;
 use lictor_base::rng::Rng;
 use lictor_catalog::model::Secret;
@@ -30,8 +30,11 @@ const FOLLOW_INTERVAL: Duration = Duration::from_secs(5);
 /// The certificate that a client agent presents to servers.
 pub trait AgentCertificate: Sync {
     /// Generates a key, has `server` sign `request` with that key filled in, and presents the result from then on.
-    fn request(&self, server: SocketAddr, request: AskedCertificate)
-    -> impl Future<Output = Result<(), Failed>> + Send;
+    fn request(
+        &self,
+        server: SocketAddr,
+        request: CertificateRequest,
+    ) -> impl Future<Output = Result<(), Failed>> + Send;
 
     /// Time until it expires; zero if there is none, or if it is not valid yet.
     fn validity(&self) -> Duration;
@@ -126,7 +129,7 @@ pub async fn obtain(
     token: &Secret,
 ) -> Result<(), ServerFailures> {
     let config = &facts.config.tls.auto_encrypt;
-    let request = AskedCertificate {
+    let request = CertificateRequest {
         datacenter: facts.config.datacenter.clone(),
         node: facts.node_name.clone(),
         key: Vec::new(),

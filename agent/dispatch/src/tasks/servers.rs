@@ -8,13 +8,10 @@ use crate::forward::{self, CALL_TIMEOUT};
 use crate::host::{Host, sleep, with_timeout};
 use crate::servers::state::READ_TIMEOUT;
 use crate::servers::{self, Policy, Prefer, Urgency, Verdict};
-use bytes::Bytes;
 use futures_util::future::join_all;
 use lictor_api::call::AgentAction;
 use lictor_api::conditions::Source;
-use lictor_api::rpc;
-use lictor_api::rpc::request::EncodedRequest;
-use lictor_api::rpc::servers::{SERVERS, ServerList};
+use lictor_api::rpc::servers::{ServerList, ServersRequest};
 use lictor_api::rpc::transport::RpcError;
 use lictor_base::backoff::Backoff;
 use lictor_base::time::Instant;
@@ -153,18 +150,18 @@ async fn request_list<H: Host>(
     let prefer = if servers::table(host).has_former() { Prefer::Assigned } else { Prefer::Home };
     let policy = Policy { prefer, among: Some(addresses), ..Policy::read(urgency) };
     let mut foreign = Vec::new();
-    let judge = |body: Bytes| match rpc::decode::<ServerList>(&body) {
-        Ok(list) if ours.is_none_or(|ours| ours == list.cluster) => Verdict::Accept(list),
-        list => {
-            foreign.extend(list);
-            Verdict::Outdated
+    let judge = |list: ServerList| {
+        if ours.is_none_or(|ours| ours == list.cluster) {
+            return Verdict::Accept(list);
         }
+        foreign.push(list);
+        Verdict::Outdated
     };
-    let request = EncodedRequest(SERVERS, Bytes::new());
-    let error = match servers::request(host, policy, &request, READ_TIMEOUT, judge).await {
+    let error = match servers::request(host, policy, &ServersRequest, READ_TIMEOUT, judge).await {
         Ok(list) => return Ok(list),
         Err(error) => SearchError::Request(error),
     };
+
     let Some((ours, theirs)) = ours.zip(foreign.first().map(|list| list.cluster)) else { return Err(error) };
     // A copy for staging may get the address of one failed server. A replacement has half of its servers there, or half
     // of the addresses.

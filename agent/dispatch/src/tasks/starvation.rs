@@ -6,7 +6,7 @@ use crate::servers::Link;
 use crate::state::State;
 use futures_util::future::{join, join_all};
 use lictor_api::call::AgentAction;
-use lictor_api::rpc::leader::{PROMPTNESS, Promptness};
+use lictor_api::rpc::leader::{Promptness, PromptnessRequest};
 use lictor_base::sync::lock;
 use lictor_catalog::model::ConditionKind;
 use lictor_core::view::Server;
@@ -67,6 +67,7 @@ async fn successor<H: Host>(host: &H, starved_for: Duration) -> Option<Server> {
 }
 
 async fn request<H: Host>(host: &H, server: Server) -> Option<(Server, Promptness)> {
-    let promptness = Link::background(host, server.address.parse().ok()?).get(PROMPTNESS, TIMEOUT).await.ok()?;
+    let promptness =
+        Link::background(host, server.address.parse().ok()?).send(&PromptnessRequest, TIMEOUT).await.ok()?;
     Some((server, promptness))
 }

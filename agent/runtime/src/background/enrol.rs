@@ -18,7 +18,7 @@ use lictor_api::acl::invitation::InvitationKind;
 use lictor_api::ca::{authority, pem};
 use lictor_api::rpc::settings::EnrolledSettings;
 use lictor_api::rpc::transport::RpcError;
-use lictor_api::rpc::{AskedCertificate, AskedSettings, Failed, Hello, VERSION};
+use lictor_api::rpc::{CertificateRequest, Failed, Hello, SettingsRequest, VERSION};
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
 use lictor_catalog::model::{Condition, ConditionKind, HOST_NAME_META};
@@ -126,7 +126,7 @@ pub(crate) async fn settings(config: &Resolved, introduction: &Introduction) -> 
         Ok(Some(saved)) => invitation::warn_of_new_name(&saved),
         Ok(None) => {}
     }
-    let request = SettingsRequest::new(config, introduction)?;
+    let request = SettingsFetch::new(config, introduction)?;
     let received =
         retry_until_success("waiting for settings from the servers", config, async || request.send().await).await;
     if let Some(file) = &file {
@@ -145,7 +145,7 @@ async fn move_to_invitation(
     saved: &EnrolledSettings,
 ) -> Option<EnrolledSettings> {
     invitation::request(config, introduction).ok().filter(|request| invitation::is_move_due(saved, request))?;
-    let attempt = async { SettingsRequest::new(config, introduction)?.send().await };
+    let attempt = async { SettingsFetch::new(config, introduction)?.send().await };
     let result = tokio::time::timeout(MOVE_TIMEOUT, attempt).await;
     let received = match result.unwrap_or(Err(AttemptError::Timeout)) {
         Ok(received) => received,
@@ -197,15 +197,15 @@ fn edit_settings(config: &Resolved, edit: impl FnOnce(&mut EnrolledSettings)) {
 }
 
 /// The request of a starting agent for its settings.
-struct SettingsRequest<'a> {
+struct SettingsFetch<'a> {
     config: &'a Resolved,
     introduction: &'a Introduction,
-    message: AskedSettings,
+    message: SettingsRequest,
     machine: Uuid,
     client: Client,
 }
 
-impl<'a> SettingsRequest<'a> {
+impl<'a> SettingsFetch<'a> {
     fn new(config: &'a Resolved, introduction: &'a Introduction) -> Result<Self, AutoConfigError> {
         let message = invitation::request(config, introduction)?;
         let tls = Arc::new(Tls::of_agent(config)?);
@@ -225,7 +225,7 @@ impl<'a> SettingsRequest<'a> {
 async fn request_from(
     client: &Client,
     server: SocketAddr,
-    request: &AskedSettings,
+    request: &SettingsRequest,
     machine: Uuid,
 ) -> Result<EnrolledSettings, RpcError> {
     let mut settings =
@@ -391,9 +391,9 @@ impl<'a> Certificate<'a> {
 }
 
 impl AgentCertificate for Certificate<'_> {
-    async fn request(&self, server: SocketAddr, request: AskedCertificate) -> Result<(), Failed> {
+    async fn request(&self, server: SocketAddr, request: CertificateRequest) -> Result<(), Failed> {
         let key = authority::generate().map_err(|error| Failed::Refused(error.to_string()))?;
-        let certificate = self.client.certificate(server, &AskedCertificate { key: key.public, ..request }).await?;
+        let certificate = self.client.certificate(server, &CertificateRequest { key: key.public, ..request }).await?;
         self.tls.show(&certificate, &key.private).map_err(|error| Failed::Refused(error.to_string()))?;
         if let Some(dir) = &self.config.data_dir {
             let text = pem::certificate(&certificate) + &pem::key(&key.private);

@@ -6,7 +6,7 @@ use crate::body::channel::ChannelBody;
 use bytes::Bytes;
 use http::StatusCode;
 use lictor_api::rpc::transport::ConnectionKind;
-use lictor_api::rpc::{self, AskedToSave, Failed, Saved};
+use lictor_api::rpc::{self, BackupRequest, Failed, Saved};
 use lictor_core::unserved::Unserved;
 use lictor_dispatch::forward::CALL_TIMEOUT;
 use std::net::SocketAddr;
@@ -34,7 +34,7 @@ impl Client {
     pub(crate) async fn save(
         &self,
         to: SocketAddr,
-        message: &AskedToSave,
+        message: &BackupRequest,
         token: &str,
     ) -> Result<Result<(Saved, ChannelBody), Unserved>, Failed> {
         let sender = self.connect(to).await?.sender;

@@ -24,7 +24,7 @@ use lictor_api::rpc::refresh::{REFRESH, RefreshRequest, RefreshResponse};
 use lictor_api::rpc::request::EncodedRequest;
 use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind, RpcError};
 use lictor_api::rpc::wan::{self, Greeting};
-use lictor_api::rpc::{self, AskedCertificate, AskedSettings, Failed, Hello};
+use lictor_api::rpc::{self, CertificateRequest, Failed, Hello, SettingsRequest};
 use lictor_base::sync::lock;
 use lictor_consensus::EngineId;
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
@@ -292,7 +292,7 @@ impl Client {
     }
 
     /// Requests a certificate, which an agent may do before it has one.
-    pub(crate) async fn certificate(&self, to: SocketAddr, message: &AskedCertificate) -> Result<Bytes, Failed> {
+    pub(crate) async fn certificate(&self, to: SocketAddr, message: &CertificateRequest) -> Result<Bytes, Failed> {
         let mut sender = self.open_unpooled(to, true).await?;
         let request = || request("/certificate", full(rpc::encode(message)));
         let response = self.send_with_credentials(&mut sender, request, ENROLMENT_TIMEOUT).await;
@@ -303,7 +303,7 @@ impl Client {
     pub(crate) async fn settings(
         &self,
         to: SocketAddr,
-        message: &AskedSettings,
+        message: &SettingsRequest,
         machine: Uuid,
     ) -> Result<String, RpcError> {
         let mut request = request("/settings", full(rpc::encode(message)));

@@ -7,7 +7,7 @@ use hyper::service::service_fn;
 use lictor_api::call::{Call, Method, Params, Reply};
 use lictor_api::hub::BULK;
 use lictor_api::rpc::transport::RpcRequest;
-use lictor_api::rpc::{Answered, CALL_MAX, Forwarded, Paths};
+use lictor_api::rpc::{Answered, CALL_MAX, Forwarded};
 use lictor_config::TlsConfig;
 use lictor_core::unserved::Unserved;
 use std::task::Poll;
@@ -150,7 +150,7 @@ async fn batch_server() -> (SocketAddr, mpsc::UnboundedReceiver<String>) {
         let alone = alone.clone();
         async move {
             let body = match request.uri().path() {
-                "/hello" => Paths::of_this_release().into(),
+                "/hello" => lictor_dispatch::port::paths().into(),
                 rpc::CALLS => answer_batch(request.into_body()).await,
                 _ => {
                     let call = whole(request.into_body(), CALL_MAX).await.unwrap();
@@ -226,7 +226,7 @@ async fn a_large_response_of_another_datacenter_waits_for_memory_and_a_small_one
     let serve = service_fn(async |request: Request<Incoming>| {
         let is_greeting = request.uri().path() == "/hello";
         let body = match &whole(request.into_body(), CALL_MAX).await.unwrap()[..] {
-            _ if is_greeting => Paths::of_this_release().into(),
+            _ if is_greeting => lictor_dispatch::port::paths().into(),
             b"large" => vec![0; BULK].into(),
             _ => Bytes::from("small"),
         };

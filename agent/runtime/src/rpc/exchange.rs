@@ -10,7 +10,7 @@ use http::{Response, StatusCode};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body, Incoming};
 use lictor_api::hub::BULK;
-use lictor_api::rpc::request::{EncodedRequest, Request};
+use lictor_api::rpc::request::{EncodedRequest, Exchange};
 use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind, RpcError, RpcRequest, RpcResponse};
 use lictor_api::rpc::{self, CALL_MAX, Failed, wan};
 use lictor_dispatch::wan::state::SILENCE_MAX;
@@ -37,7 +37,7 @@ impl Client {
     }
 
     /// Sends a request to one server, outside the request path.
-    pub(crate) async fn request<R: Request>(
+    pub(crate) async fn request<R: Exchange>(
         &self,
         server: SocketAddr,
         request: &R,
@@ -46,7 +46,7 @@ impl Client {
         self.request_on(ConnectionKey { server, kind: ConnectionKind::Bulk }, request, timeout).await
     }
 
-    pub(crate) async fn request_on<R: Request>(
+    pub(crate) async fn request_on<R: Exchange>(
         &self,
         to: ConnectionKey,
         request: &R,

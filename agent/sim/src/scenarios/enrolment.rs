@@ -7,7 +7,7 @@ use crate::{MS, SECOND, Setup, World};
 use lictor_api::acl::digest;
 use lictor_api::call::{AgentAction, Method};
 use lictor_api::http::wire::enrolment::NewInvitation;
-use lictor_api::rpc::AskedSettings;
+use lictor_api::rpc::SettingsRequest;
 use lictor_catalog::enrolment::Invitee;
 use lictor_catalog::{Index, Store};
 use lictor_consensus::Algorithm;
@@ -207,7 +207,7 @@ fn nothing_remains_of_a_thousand_machines_and_their_expired_invitation() {
     each_seed(1, |algorithm, seed| {
         let mut group = Group::new(algorithm, seed, "30s");
         let token = group.invitation.secret.clone();
-        let request = AskedSettings { datacenter: "dc1".to_owned(), node: "server-0".into(), token, passed: false };
+        let request = SettingsRequest { datacenter: "dc1".to_owned(), node: "server-0".into(), token, passed: false };
         group.world.spawn_own(group.world.leader().unwrap(), async move |host| {
             for machine in 0..1000 {
                 enrol::settings_for(&*host, &request, Uuid::from_u128(machine), None).await.unwrap();

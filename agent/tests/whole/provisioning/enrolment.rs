@@ -5,7 +5,7 @@ use crate::security::port::closed;
 use crate::support::cluster::{Agent, lictor, until, write};
 use crate::support::production::Secure;
 use lictor_api::ca::agents::{self, CaOptions};
-use lictor_api::rpc::{AskedCertificate, encode};
+use lictor_api::rpc::{CertificateRequest, encode};
 use lictor_runtime::body::frame;
 use serde_json::{Value, json};
 use std::fs;
@@ -83,7 +83,7 @@ async fn a_certificate_needs_tls_and_a_credential() {
         let datacenter = "dc1".to_owned();
         let node = "web1".into();
         let token = token.to_owned();
-        encode(&AskedCertificate { datacenter, node, key, names: Vec::new(), addresses: Vec::new(), token }).to_vec()
+        encode(&CertificateRequest { datacenter, node, key, names: Vec::new(), addresses: Vec::new(), token }).to_vec()
     };
     let acl = json!({"default_policy": "allow", "down_policy": "deny", "token_ttl": "7s"});
     reconfigure(&mut secure, &json!({"acl": acl})).await;

@@ -135,7 +135,7 @@ async fn each_machine_of_a_group_gets_its_own_name_and_nothing_else() {
     for token in [secure.root.clone(), id.clone(), format!("lictor:node:{random}"), format!("lictor:group:db:{random}")]
     {
         let request =
-            lictor_api::rpc::AskedSettings { datacenter: "dc1".to_owned(), node: "x".into(), token, passed: false };
+            lictor_api::rpc::SettingsRequest { datacenter: "dc1".to_owned(), node: "x".into(), token, passed: false };
         let (status, text) =
             secure.post_to_server_port(None, "/settings", lictor_api::rpc::encode(&request).to_vec()).await;
         assert!(status == 403 && (text.contains("JWT") || text.contains("is unknown")), "{text}");

@@ -6,7 +6,7 @@ use crate::support::cluster::raw;
 use crate::support::production::Secure;
 use hickory_proto::op::{Message, MessageType, OpCode, Query};
 use hickory_proto::rr::{Name, RecordType};
-use lictor_api::rpc::{self, AskedSettings};
+use lictor_api::rpc::{self, SettingsRequest};
 use serde_json::{Value, json};
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -80,7 +80,7 @@ async fn condition(secure: &Secure) {
     let token = own["auto_config"]["intro_token"].as_str().unwrap();
     let given = async |node: &str| {
         let request =
-            AskedSettings { datacenter: "dc1".to_owned(), node: node.into(), token: token.to_owned(), passed: false };
+            SettingsRequest { datacenter: "dc1".to_owned(), node: node.into(), token: token.to_owned(), passed: false };
         secure.post_to_server_port(None, "/settings", rpc::encode(&request).to_vec()).await
     };
     for other in ["db2", "x\" or value.node_name == \"db1", "db1\" or \"a\" == \"a"] {

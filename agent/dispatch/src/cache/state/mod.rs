@@ -28,7 +28,7 @@ use budget::{BUDGET, Entry as _, MISSING_BUDGET, Table};
 use fetches::Fetches;
 use history::Confirmation;
 use lictor_api::acl::Permissions;
-use lictor_api::rpc::AskedToFollow;
+use lictor_api::rpc::WatchedView;
 use lictor_api::rpc::views::{Content, Request, Update};
 use lictor_base::time::Instant;
 use lictor_catalog::model::Secret;
@@ -456,6 +456,6 @@ impl Entries {
         }
         let known =
             if view.needs_full_update { None } else { view.version().map(|version| (version, view.last_change)) };
-        Some(Request::Watch { sent, view: AskedToFollow { scope, known }, min_index: view.index })
+        Some(Request::Watch { sent, view: WatchedView { scope, known }, min_index: view.index })
     }
 }

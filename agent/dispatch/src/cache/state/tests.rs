@@ -34,7 +34,7 @@ fn catalog(nodes: &[&str]) -> Store {
 }
 
 /// The views of the watches that are due.
-fn watched_views(cache: &mut Entries, now: Instant) -> Vec<AskedToFollow> {
+fn watched_views(cache: &mut Entries, now: Instant) -> Vec<WatchedView> {
     let view = |request| match request {
         Request::Watch { view, .. } => Some(view),
         Request::Heartbeat { .. } => None,
@@ -62,7 +62,7 @@ fn current_update(request: u64, index: Index, content: Content) -> Update {
 fn tell(cache: &mut Entries, catalog: &Store, now: Instant) -> Vec<bool> {
     let mut changes = Vec::new();
     for request in cache.watches(now) {
-        let Request::Watch { sent, view: AskedToFollow { scope, known }, .. } = request else { continue };
+        let Request::Watch { sent, view: WatchedView { scope, known }, .. } = request else { continue };
         let rows = catalog.part(&scope);
         let (version, since) = known.unwrap_or_default();
         let fingerprint = rows.digest();
@@ -302,7 +302,7 @@ fn a_new_history_replaces_the_old_one_for_good() {
         let mut cache = watching(&old);
         new.heartbeat(&mut cache, 12);
         assert!(cache.last(&scope("web"), at(12)).is_none(), "the token may have other permissions now");
-        assert_eq!(watched_views(&mut cache, at(12)), [AskedToFollow { scope: scope("web"), known: None }]);
+        assert_eq!(watched_views(&mut cache, at(12)), [WatchedView { scope: scope("web"), known: None }]);
         assert_eq!(new.fetch(&mut cache, "web", 13), Some((nodes.len(), 1)));
         assert_eq!(old.fetch(&mut cache, "web", 14), Some((nodes.len(), 2)));
     }
@@ -449,7 +449,7 @@ fn only_a_view_that_is_sorted_by_distance_is_requested_again() {
         server.heartbeat(&mut cache, 16);
         assert_eq!(
             watched_views(&mut cache, at(16)).pop(),
-            is_sorted.then(|| AskedToFollow { scope: scope("web"), known: None })
+            is_sorted.then(|| WatchedView { scope: scope("web"), known: None })
         );
     }
 }

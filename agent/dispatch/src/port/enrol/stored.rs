@@ -9,7 +9,7 @@ use crate::host::Host;
 use lictor_api::acl::digest;
 use lictor_api::call::Consistency;
 use lictor_api::http::refusal;
-use lictor_api::rpc::AskedSettings;
+use lictor_api::rpc::SettingsRequest;
 use lictor_catalog::enrolment::{EnrolmentCommand, EnrolmentRefusal, Invitation, MachineTokens};
 use lictor_catalog::model::{NodeName, Token};
 use lictor_catalog::{Command, Outcome, Store, Watch};
@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 pub(super) async fn redeem<H: Host>(
     host: &H,
-    request: &AskedSettings,
+    request: &SettingsRequest,
     machine: Uuid,
 ) -> Result<Credentials, EnrolmentError> {
     let invitation = find_at_leader(host, &request.token)?;

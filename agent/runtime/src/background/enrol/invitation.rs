@@ -5,7 +5,7 @@ use crate::net::join::resolve;
 use crate::rpc::client::Client;
 use lictor_api::acl::invitation::InvitationKind;
 use lictor_api::rpc::settings::EnrolledSettings;
-use lictor_api::rpc::{AskedSettings, Failed};
+use lictor_api::rpc::{Failed, SettingsRequest};
 use lictor_catalog::enrolment::Invitee;
 use lictor_config::encoding::read_text;
 use lictor_config::{Introduction, Resolved};
@@ -13,7 +13,7 @@ use lictor_dispatch::tasks::reenrol::{AgentInvitation, SettingsChange};
 use std::net::SocketAddr;
 
 /// The request that presents an introduction.
-pub(super) fn request(config: &Resolved, introduction: &Introduction) -> Result<AskedSettings, AutoConfigError> {
+pub(super) fn request(config: &Resolved, introduction: &Introduction) -> Result<SettingsRequest, AutoConfigError> {
     let token = match &introduction.token_file {
         Some(path) if introduction.token.reveal().is_empty() => {
             let text = read_text(path).map_err(|cause| AutoConfigError::Read { path: path.clone(), cause })?;
@@ -21,7 +21,7 @@ pub(super) fn request(config: &Resolved, introduction: &Introduction) -> Result<
         }
         _ => introduction.token.reveal().to_owned(),
     };
-    Ok(AskedSettings {
+    Ok(SettingsRequest {
         datacenter: config.datacenter.clone(),
         node: config.node_name.as_str().into(),
         token,
@@ -30,7 +30,7 @@ pub(super) fn request(config: &Resolved, introduction: &Introduction) -> Result<
 }
 
 /// Whether the servers may list the machine under another invitation of its group.
-pub(super) fn is_move_due(settings: &EnrolledSettings, request: &AskedSettings) -> bool {
+pub(super) fn is_move_due(settings: &EnrolledSettings, request: &SettingsRequest) -> bool {
     matches!(InvitationKind::of(&request.token), Some(InvitationKind::Group(_)))
         && !settings.is_issued_by(&request.token)
 }
@@ -53,7 +53,7 @@ pub(super) fn warn_of_new_name(saved: &EnrolledSettings) {
 }
 
 /// Whether an unused invitation gives the agent another name, so that the saved settings do not apply.
-pub(super) fn renames(settings: &EnrolledSettings, request: &AskedSettings) -> bool {
+pub(super) fn renames(settings: &EnrolledSettings, request: &SettingsRequest) -> bool {
     let is_other_name = match (InvitationKind::of(&request.token), settings.node_name()) {
         (None, _) => false,
         (Some(InvitationKind::Group(group)), name) => {
@@ -68,7 +68,7 @@ pub(super) struct ConfiguredInvitation<'a> {
     client: &'a Client,
     config: &'a Resolved,
     /// `None` if the agent has no introduction, or one that is no invitation.
-    request: Option<AskedSettings>,
+    request: Option<SettingsRequest>,
 }
 
 impl<'a> ConfiguredInvitation<'a> {

@@ -9,7 +9,7 @@ use lictor_api::call::{Consistency, Reply};
 use lictor_api::http::answer::Freshness;
 use lictor_api::rpc::transport::RpcError;
 use lictor_api::rpc::wan::{RELAY_SAVE, SAVE, WanError};
-use lictor_api::rpc::{self, AskedToSave, Failed, Saved};
+use lictor_api::rpc::{self, BackupRequest, Failed, Saved};
 use lictor_base::time::Instant;
 use lictor_catalog::Index;
 use lictor_core::archive;
@@ -65,7 +65,7 @@ impl Dispatcher {
         token: &str,
     ) -> Result<(Saved, ChannelBody), Reply> {
         let permit = self.backup_permit().ok_or_else(too_many_backups)?;
-        let request = AskedToSave { consistency, hops: 0, budget_ms: budget_ms(self, clock::now() + CALL_TIMEOUT) };
+        let request = BackupRequest { consistency, hops: 0, budget_ms: budget_ms(self, clock::now() + CALL_TIMEOUT) };
         let failed = |error: WanError| Reply::text(500, error.to_string());
         let is_server = self.facts().config.server;
         let servers = match is_server {
@@ -113,8 +113,8 @@ impl Dispatcher {
     }
 
     /// Saves the catalog for another agent, on behalf of a client with this token.
-    pub(crate) async fn save_forwarded(&self, request: AskedToSave, token: &str) -> Result<SaveResult, Unserved> {
-        let AskedToSave { consistency, hops, budget_ms } = request;
+    pub(crate) async fn save_forwarded(&self, request: BackupRequest, token: &str) -> Result<SaveResult, Unserved> {
+        let BackupRequest { consistency, hops, budget_ms } = request;
         let permit = self.backup_permit().ok_or(Unserved::Busy)?;
         match self.try_to_save(consistency, token, hops, deadline(self, budget_ms)).await {
             Attempt::Done(result) => Ok(result.map(|(saved, archive)| (saved, archive.seated(permit)))),
@@ -146,7 +146,7 @@ impl Dispatcher {
             Ok(target) => target,
             Err(reason) => return Attempt::Unserved(reason),
         };
-        let request = AskedToSave { consistency, hops: hops + 1, budget_ms: budget_ms(self, deadline) };
+        let request = BackupRequest { consistency, hops: hops + 1, budget_ms: budget_ms(self, deadline) };
         let prefer = if consistency == Consistency::Stale { Prefer::Home } else { Prefer::Leader };
         let policy =
             Policy { prefer, traffic: Traffic::Blocking, among: target.servers(), ..Policy::read(Urgency::Caller) };
@@ -159,7 +159,7 @@ impl Dispatcher {
     async fn save_at(
         &self,
         server: SocketAddr,
-        request: AskedToSave,
+        request: BackupRequest,
         token: &str,
     ) -> Result<(Saved, ChannelBody), RpcError> {
         Ok(self.count_rpc(self.client.save(server, &request, token).await)??)

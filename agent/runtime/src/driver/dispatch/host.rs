@@ -14,8 +14,9 @@ use lictor_api::ca::{authority, ingress, intermediate};
 use lictor_api::call::{AgentAction, Call, Certify, LeafRead, Read, Reply, Subject, Survey};
 use lictor_api::http::{self, Context, autopilot, wire};
 use lictor_api::hub::{Found, Unheard};
+use lictor_api::rpc::request::Request as _;
 use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind, RpcError, RpcRequest, RpcResponse};
-use lictor_api::rpc::views::IDENTIFY;
+use lictor_api::rpc::views::TokenLookup;
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
@@ -263,7 +264,7 @@ impl Host for Dispatcher {
 
     async fn exchange(&self, request: RpcRequest) -> Result<RpcResponse, RpcError> {
         let is_forwarded = matches!(request.path, "/call" | lictor_api::rpc::SUBMIT);
-        let is_counted = is_forwarded || request.path == IDENTIFY;
+        let is_counted = is_forwarded || request.path == TokenLookup::PATH;
         // A stop waits for these.
         let _in_flight =
             (is_forwarded && request.to.kind != ConnectionKind::Blocking).then(|| self.handle.in_flight.subscribe());

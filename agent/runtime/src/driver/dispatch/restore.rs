@@ -7,9 +7,8 @@ use crate::os::clock;
 use hyper::body::Incoming;
 use lictor_api::call::{Reply, RestoreOptions};
 use lictor_api::http::wire;
-use lictor_api::rpc::request::EncodedRequest;
+use lictor_api::rpc::restore::{SaveBeforeRestoreRequest, SavedFile};
 use lictor_api::rpc::transport::RpcError;
-use lictor_api::rpc::{self, SAVE_BEFORE_RESTORE};
 use lictor_base::sync::lock;
 use lictor_catalog::Store;
 use lictor_core::archive::{self, ARCHIVE_MAX};
@@ -27,9 +26,6 @@ use std::time::Duration;
 
 /// How long a client agent waits for a server to save the former data.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(120);
-
-/// The node and the path of the file with the former data; `None` at a server without a data directory.
-type SavedFile = Option<(String, String)>;
 
 impl Dispatcher {
     /// Replaces the catalog by the archive in a body, once all of it was found valid. `token`: that of the client.
@@ -97,9 +93,10 @@ impl Dispatcher {
         if self.facts().config.server {
             return self.save_before_restore(token).await;
         }
-        let request = EncodedRequest(SAVE_BEFORE_RESTORE, rpc::encode(&token));
+
+        let request = SaveBeforeRestoreRequest(token.to_owned().into());
         let save_at = async |server: SocketAddr| -> Result<SavedFile, RpcError> {
-            Ok(rpc::decode(&self.client.request(server, &request, SAVE_TIMEOUT).await?)?)
+            Ok(self.client.request(server, &request, SAVE_TIMEOUT).await?)
         };
         let policy = Policy { prefer: Prefer::Leader, traffic: Traffic::Blocking, ..Policy::read(Urgency::Caller) };
         servers::send(self, policy, |link| save_at(link.server()), Verdict::Accept).await

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use lictor_api::rpc::refresh::RefreshRequest;
 use lictor_api::rpc::transport::RpcError;
-use lictor_api::rpc::{self, AskedSettings};
+use lictor_api::rpc::{self, SettingsRequest};
 use lictor_core::unserved::Unserved;
 use lictor_dispatch::port::enrol::{self, EnrolmentError};
 use uuid::Uuid;
@@ -21,13 +21,13 @@ pub(super) fn enrolment_response<T: Into<Bytes>>(result: Result<T, EnrolmentErro
 }
 
 /// Settings come from the leader, which may be another server.
-pub(super) async fn settings(request: AskedSettings, machine: Uuid, dispatcher: &Dispatcher) -> PortResponse {
+pub(super) async fn settings(request: SettingsRequest, machine: Uuid, dispatcher: &Dispatcher) -> PortResponse {
     let key = dispatcher.state.gossip_keys.borrow().first().cloned();
     let settings = enrol::settings_for(dispatcher, &request, machine, key.as_ref()).await;
     let leader = dispatcher.handle.view.load().leader.as_ref().map(|leader| leader.rpc);
     match (settings, leader) {
         (Err(EnrolmentError::Unserved(Unserved::NoLeader)), Some(leader)) if !request.passed => {
-            match dispatcher.client.settings(leader, &AskedSettings { passed: true, ..request }, machine).await {
+            match dispatcher.client.settings(leader, &SettingsRequest { passed: true, ..request }, machine).await {
                 Ok(settings) => reply(StatusCode::OK, settings),
                 Err(RpcError::Denied(reason)) => reply(StatusCode::FORBIDDEN, reason),
                 Err(RpcError::Unserved(reason)) => enrolment_response::<Bytes>(Err(reason.into())),

@@ -30,10 +30,12 @@ use http_body_util::Either;
 use hyper::body::{Body as _, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use lictor_api::rpc::request::Request as _;
+use lictor_api::rpc::restore::SaveBeforeRestoreRequest;
 use lictor_api::rpc::transport::RpcError;
 use lictor_api::rpc::wan::Greeting;
 use lictor_api::rpc::{
-    self, AskedToSave, ENVELOPE_MAX, LEADER, LINEAGE, MACHINE, Malformed, Message, Paths, RETRY_AFTER, SHARED_BODY_MAX,
+    self, BackupRequest, ENVELOPE_MAX, LEADER, LINEAGE, MACHINE, Malformed, Message, RETRY_AFTER, SHARED_BODY_MAX,
     Saved, Signature, credentials,
 };
 use lictor_catalog::store::{Damaged, Restore};
@@ -343,7 +345,7 @@ async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Resu
             admitted.inspect_err(|_busy| admission::note_refused_connection(&**dispatcher))?;
             let greeted = caller.greet(&dispatcher.client.hello(), hello);
             greeted.inspect_err(|refusal| throttled!(warn, "refused an RPC connection: {refusal}"))?;
-            reply(StatusCode::OK, Paths::of_this_release())
+            reply(StatusCode::OK, port::paths())
         }
         Endpoint::RemoteHello if connection.slot.is_reserved => return Err(Unserved::Busy.into()),
         Endpoint::RemoteHello => {
@@ -354,10 +356,10 @@ async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Resu
             let is_server = connection.session.is_server_of(&greeting.from.datacenter);
             let greeted = caller.greet_remote(&dispatcher.handle.facts.config.datacenter, greeting, is_server);
             greeted.inspect_err(|refusal| throttled!(warn, "refused another datacenter: {refusal}"))?;
-            reply(StatusCode::OK, Paths::of_this_release())
+            reply(StatusCode::OK, port::paths())
         }
         Endpoint::RelaySave => {
-            let (request, token, datacenter): (AskedToSave, String, String) =
+            let (request, token, datacenter): (BackupRequest, String, String) =
                 connection.message(body, MESSAGE_MAX).await?;
             match Box::pin(dispatcher.save_remote(&datacenter, request.consistency, &token)).await {
                 Ok((saved, archive)) => backup_response(saved, archive),
@@ -382,9 +384,9 @@ async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Resu
         }
         Endpoint::Save => save(body, connection).await?,
         Endpoint::SaveBeforeRestore => {
-            let token: String = connection.message(body, MESSAGE_MAX).await?;
-            match Box::pin(dispatcher.save_before_restore(&token)).await {
-                Ok(file) => reply(StatusCode::OK, rpc::encode(&file)),
+            let SaveBeforeRestoreRequest(token) = connection.message(body, MESSAGE_MAX).await?;
+            match Box::pin(dispatcher.save_before_restore(token.reveal())).await {
+                Ok(file) => reply(StatusCode::OK, SaveBeforeRestoreRequest::encode_response(&file)),
                 Err(RpcError::Unserved(reason)) => return Err(reason.into()),
                 Err(refusal) => reply(StatusCode::FORBIDDEN, refusal.to_string()),
             }

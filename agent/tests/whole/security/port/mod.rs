@@ -9,7 +9,7 @@ use client::{Port, certificate_of, contains, hello};
 use lictor_api::ca::agents::{self, CertificateOptions, PemPair};
 use lictor_api::http::route::ServedBy;
 use lictor_api::http::routes::ROUTES;
-use lictor_api::rpc::{AskedPart, encode};
+use lictor_api::rpc::{RowsRequest, encode};
 use lictor_catalog::{
     Check, Command, Deregister, Node, Outcome, Refusal, Register, Scope, Service, Txn, TxnLook, TxnOp,
 };
@@ -45,7 +45,7 @@ fn denial(outcome: Outcome) -> String {
 }
 
 async fn shows(port: &Port, scope: Scope, token: &str, word: &str) -> bool {
-    let request = AskedPart { scope, known: None, token: token.to_owned(), current: false };
+    let request = RowsRequest { scope, known: None, token: token.to_owned(), current: false };
     let (status, rows) = port.post("/part/3", encode(&request)).await;
     assert_eq!(status, 200);
     contains(&rows, word)

@@ -10,8 +10,8 @@ use lictor_api::rpc::credentials::KeysRequest;
 use lictor_api::rpc::refresh::RefreshRequest;
 use lictor_api::rpc::wan;
 use lictor_api::rpc::{
-    AskedCertificate, AskedPart, AskedSettings, AskedToFollow, AskedToSave, Forwarded, Hello, Submitted, Told, decode,
-    encode,
+    BackupRequest, CertificateRequest, Forwarded, Hello, RowsRequest, SettingsRequest, Submitted, TokenResolution,
+    WatchedView, decode, encode,
 };
 use lictor_catalog::{Authorizer as _, Index, Outcome, Scope};
 use lictor_runtime::body::frame;
@@ -74,8 +74,8 @@ fn request(path: &str, token: &str) -> Bytes {
     let scope = Scope::Node("db1".to_owned());
     let node = "db1".into();
     let datacenter = "dc1".to_owned();
-    let watch = AskedToFollow { scope: scope.clone(), known: None };
-    let save = AskedToSave { consistency: Consistency::Default, hops: 1, budget_ms: 20_000 };
+    let watch = WatchedView { scope: scope.clone(), known: None };
+    let save = BackupRequest { consistency: Consistency::Default, hops: 1, budget_ms: 20_000 };
     let stream = |first: Bytes| [frame(&encode(&token)), frame(&first)].concat().into();
     let token = token.to_owned();
     match path {
@@ -84,7 +84,7 @@ fn request(path: &str, token: &str) -> Bytes {
         "/calls" => frame(&request("/call", &token)),
         "/submit/2" => encode(&(submission(registration("web1", SECRET)), token)),
         "/identify/2" | "/save/before-restore" | "/restore/target" => encode(&token),
-        "/part/3" | "/part/current" => encode(&AskedPart { scope, known: None, token, current: false }),
+        "/part/3" | "/part/current" => encode(&RowsRequest { scope, known: None, token, current: false }),
         "/view/2" => encode(&(1_u64, scope, token, Duration::ZERO)),
         "/subscribe/5" => stream(encode(&(0_u8, 1_u64, watch, Index(0)))),
         "/save/2" | "/wan/save" => encode(&(save, token)),
@@ -102,11 +102,11 @@ fn request(path: &str, token: &str) -> Bytes {
         }
         "/certificate" => {
             let key = lictor_api::ca::authority::generate().unwrap().public;
-            encode(&AskedCertificate { datacenter, node, key, names: Vec::new(), addresses: Vec::new(), token })
+            encode(&CertificateRequest { datacenter, node, key, names: Vec::new(), addresses: Vec::new(), token })
         }
         "/keys" => encode(&KeysRequest { id: Uuid::nil(), fingerprints: Vec::new() }),
         "/monitor/2" => encode(&(token, [0_u8; 6])),
-        "/settings" => encode(&AskedSettings { datacenter, node, token, passed: false }),
+        "/settings" => encode(&SettingsRequest { datacenter, node, token, passed: false }),
         "/refresh" if token.is_empty() => encode(&RefreshRequest::Server { cluster: None }),
         "/refresh" => encode(&RefreshRequest::Agent { token: token.into() }),
         _ => Bytes::new(),
@@ -137,7 +137,9 @@ async fn verdict(port: &Port, path: &str, token: &str) -> char {
         ) => true,
         (200, "/hello" | "/wan/hello" | "/save/2" | "/wan/save" | "/certificate" | "/settings") => true,
         (200, "/submit/2") => decode(&body) == Ok(Submitted::Applied(Outcome::Done)),
-        (200, "/identify/2") => decode::<(Told, Duration)>(&body).unwrap().0.unwrap().rights.service_read(SECRET),
+        (200, "/identify/2") => {
+            decode::<(TokenResolution, Duration)>(&body).unwrap().0.unwrap().rights.service_read(SECRET)
+        }
         // The message ends with the node's optional index.
         (200, "/registration") => body.last() != Some(&0),
         (200, "/echo" | "/servers" | "/promptness" | "/refresh" | "/save/before-restore" | "/restore/target") => true,
