@@ -238,6 +238,38 @@ pub enum Answer {
     Suspects(Suspects),
 }
 
+impl Answer {
+    /// The result of a write.
+    pub fn into_outcome(self) -> Result<Outcome, WriteError> {
+        match self {
+            Self::Applied(outcome) => Ok(outcome),
+            Self::Unserved(reason) => Err(WriteError::Unserved(reason)),
+            Self::DiskFailed => Err(WriteError::DiskFailed),
+            _ => Err(WriteError::Unknown),
+        }
+    }
+
+    /// The result of a request for the commit index.
+    pub fn into_read_index(self) -> Result<Index, Unserved> {
+        match self {
+            Self::ReadAt(index) => Ok(index),
+            Self::Unserved(reason) => Err(reason),
+            _ => Err(Unserved::NoLeader),
+        }
+    }
+}
+
+/// Why a write is not known to be applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WriteError {
+    /// The write surely had no effect.
+    Unserved(Unserved),
+    /// The write was proposed, but its outcome is unknown.
+    Unknown,
+    /// As `Unknown`, because this server cannot store it.
+    DiskFailed,
+}
+
 /// A member's response to a keyring operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyringReport {

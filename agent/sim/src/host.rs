@@ -18,9 +18,9 @@ use lictor_api::rpc::{self, Failed};
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
-use lictor_catalog::{Authority, Command, Index};
+use lictor_catalog::{Authority, Command, Index, Outcome};
 use lictor_config::facts::Facts;
-use lictor_core::effect::Answer;
+use lictor_core::effect::{Answer, WriteError};
 use lictor_core::event::Event;
 use lictor_core::unserved::Unserved;
 use lictor_core::view::{LocalView, View};
@@ -325,12 +325,12 @@ impl Host for SimHost {
         }
     }
 
-    async fn write(&self, command: Command, deadline: Instant) -> Answer {
-        self.submit_to_agent(TaskRequest::Write(command, deadline)).await
+    async fn write(&self, command: Command, deadline: Instant) -> Result<Outcome, WriteError> {
+        self.submit_to_agent(TaskRequest::Write(command, deadline)).await.into_outcome()
     }
 
-    async fn read_index(&self, deadline: Instant) -> Answer {
-        self.submit_to_agent(TaskRequest::ReadIndex(deadline)).await
+    async fn read_index(&self, deadline: Instant) -> Result<Index, Unserved> {
+        self.submit_to_agent(TaskRequest::ReadIndex(deadline)).await.into_read_index()
     }
 
     async fn act(&self, act: AgentAction, deadline: Instant) -> Answer {

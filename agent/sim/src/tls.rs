@@ -115,7 +115,7 @@ impl World {
             let successor = Some(successor);
             let update = CaUpdate { signing, config: String::new(), forced: false, successor };
             let command = Command::Mesh(MeshCommand::ConfigureCa(Box::new(update)));
-            host.write(command, host.now() + Duration::from_nanos(CONNECT_TIMEOUT)).await;
+            let _ = host.write(command, host.now() + Duration::from_nanos(CONNECT_TIMEOUT)).await;
         });
     }
 

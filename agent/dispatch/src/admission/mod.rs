@@ -21,8 +21,8 @@ use lictor_api::http::route::ServedBy;
 use lictor_api::http::{options, reports};
 use lictor_base::time::Instant;
 use lictor_catalog::model::NodeName;
-use lictor_catalog::{Command, Deregister};
-use lictor_core::effect::Answer;
+use lictor_catalog::{Command, Deregister, Outcome};
+use lictor_core::effect::WriteError;
 use lictor_core::unserved::Unserved;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -190,7 +190,7 @@ pub(crate) async fn write<H: Host>(
     principal: &Principal,
     call: Option<&Call>,
     deadline: Instant,
-) -> Answer {
+) -> Result<Outcome, WriteError> {
     let Some(gates) = gates(host) else { return host.write(command, deadline).await };
     let cost = ENTRY_COST + postcard::experimental::serialized_size(&command).unwrap_or_default();
     let requester = || Requester {
@@ -200,7 +200,7 @@ pub(crate) async fn write<H: Host>(
     };
     match pass(host, &gates.log, class_of_command(&command), cost, deadline, requester).await {
         Ok(()) => gates.log.permit(cost, host.now()).cover(host.write(command, deadline)).await,
-        Err(reason) => Answer::Unserved(reason),
+        Err(reason) => Err(WriteError::Unserved(reason)),
     }
 }
 

@@ -9,7 +9,7 @@ use lictor_api::call::{Call, Consistency};
 use lictor_base::time::Instant;
 use lictor_catalog::acl::{Access, Resource};
 use lictor_catalog::{Authorizer, Command, Outcome, Store};
-use lictor_core::effect::Answer;
+use lictor_core::effect::WriteError;
 use std::cell::Cell;
 
 /// What permits a command.
@@ -23,8 +23,7 @@ pub(crate) enum Grant {
     Handler,
 }
 
-/// Executes a command at the leader. `call` is the HTTP request that it comes from. `Err` holds the log's response if the
-/// command was not applied, or may not have been.
+/// Executes a command at the leader. `call` is the HTTP request that it comes from.
 pub(crate) async fn execute<H: Host>(
     host: &H,
     command: Command,
@@ -32,17 +31,18 @@ pub(crate) async fn execute<H: Host>(
     grant: Grant,
     call: Option<&Call>,
     deadline: Instant,
-) -> Result<Filtered<Outcome>, Answer> {
+) -> Result<Filtered<Outcome>, WriteError> {
     let filtered = |outcome| Ok(Filtered::outcome(outcome, &caller.may));
     let uses_write_permission = match authorize(&host.view().store, &command, caller, grant) {
         Ok(uses_write_permission) => uses_write_permission,
         Err(refusal) => return filtered(refusal),
     };
+
     // Anyone could fill the log with commands that need no write permission, such as destroying an unknown session.
     // Those that change nothing are therefore answered without a log entry.
     if !uses_write_permission {
         let view =
-            consistent_view(host, host.view(), Consistency::Default, deadline).await.map_err(Answer::Unserved)?;
+            consistent_view(host, host.view(), Consistency::Default, deadline).await.map_err(WriteError::Unserved)?;
         if let Err(refusal) = authorize(&view.store, &command, caller, grant) {
             return filtered(refusal);
         }
@@ -50,10 +50,8 @@ pub(crate) async fn execute<H: Host>(
             return filtered(outcome);
         }
     }
-    match admission::write(host, command, &caller.who, call, deadline).await {
-        Answer::Applied(outcome) => filtered(outcome),
-        other => Err(other),
-    }
+
+    filtered(admission::write(host, command, &caller.who, call, deadline).await?)
 }
 
 /// Returns whether the command uses a write permission. The error is the outcome of a denied command.

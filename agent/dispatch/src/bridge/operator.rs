@@ -2,7 +2,7 @@
 
 use super::consul::{Consul, ConsulError, connection_limit};
 use super::state::{Findings, Link};
-use crate::forward::{RequestContext, confirmed_view, proposal_attempt};
+use crate::forward::{RequestContext, confirmed_view};
 use crate::host::{Attempt, Host, sleep};
 use crate::servers;
 use lictor_api::call::{Method, Reply};
@@ -81,14 +81,17 @@ pub(crate) async fn control<H: Host>(host: &H, request: &RequestContext<'_>) -> 
         },
         _ => Err(BridgeError::NotRunning),
     };
-    match command {
-        Ok(command) => proposal_attempt(host.write(command, request.deadline).await).map(|outcome| match outcome {
-            Outcome::Matched(true) => Reply::empty(200),
-            Outcome::Refused(reason) => Reply::text(500, refusal::text(&reason)),
-            _ => Reply::text(500, "the bridge has changed meanwhile: try again"),
-        }),
-        Err(error) => failed(error.to_string()),
-    }
+    let command = match command {
+        Ok(command) => command,
+        Err(error) => return failed(error.to_string()),
+    };
+
+    Attempt::Done(match host.write(command, request.deadline).await {
+        Ok(Outcome::Matched(true)) => Reply::empty(200),
+        Ok(Outcome::Refused(reason)) => Reply::text(500, refusal::text(&reason)),
+        Ok(_) => Reply::text(500, "the bridge has changed meanwhile: try again"),
+        Err(error) => return error.into(),
+    })
 }
 
 fn report_status(bridge: Option<&Bridge>, findings: &Findings, now: Instant) -> Status {

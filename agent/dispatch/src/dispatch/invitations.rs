@@ -8,7 +8,6 @@ use lictor_api::http::acl::invitations::created;
 use lictor_catalog::Command;
 use lictor_catalog::enrolment::EnrolmentCommand;
 use lictor_catalog::model::{NodeName, Secret};
-use lictor_core::effect::Answer;
 use uuid::Uuid;
 
 /// What remains to be done once the entry has been applied.
@@ -45,8 +44,8 @@ impl FollowUp {
                     .write(Command::Enrolment(EnrolmentCommand::RemoveNodes(nodes)), host.now() + CALL_TIMEOUT)
                     .await
                 {
-                    Answer::Applied(_) => reply,
-                    _ => outcome_unknown(),
+                    Ok(_) => reply,
+                    Err(_) => outcome_unknown(),
                 }
             }
         }

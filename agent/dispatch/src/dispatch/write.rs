@@ -5,7 +5,7 @@
 
 use super::invitations::FollowUp;
 use crate::authorize::{self, Filtered, Grant, execute};
-use crate::forward::{CALL_TIMEOUT, RequestContext, not_applied};
+use crate::forward::{CALL_TIMEOUT, RequestContext};
 use crate::host::{Attempt, Host};
 use crate::wan;
 use lictor_api::acl::{self, Caller};
@@ -15,7 +15,7 @@ use lictor_api::http::{self, answer, keyring};
 use lictor_catalog::mesh::IntentionChange;
 use lictor_catalog::{Command, MeshCommand, Node, Outcome, TxnOp, TxnPut};
 use lictor_config::facts::Facts;
-use lictor_core::effect::Answer;
+use lictor_core::effect::{Answer, WriteError};
 use lictor_core::unserved::Unserved;
 use std::sync::Arc;
 use std::time::Duration;
@@ -92,6 +92,7 @@ pub(super) async fn write<H: Host>(
     if let Some(reply) = wan::write_at_primary(host, request, &command).await {
         return Attempt::Done(reply);
     }
+
     if let Command::Acl(command) = &mut command {
         if let Err(refusal) = authorize::bootstrap_reset(host, command) {
             return Attempt::Done(refusal);
@@ -102,6 +103,7 @@ pub(super) async fn write<H: Host>(
         intention.id = host.secret().to_string();
     }
     keep_gossip_marks(host, &mut command);
+
     let pretty = http::pretty(host.facts(), request.call);
     let follow_up = FollowUp::prepare(host, &mut command);
     // A config entry is needed again after the write, to warn about fields that are not supported.
@@ -109,7 +111,7 @@ pub(super) async fn write<H: Host>(
         if let Command::Mesh(MeshCommand::Put { entry, .. }) = &command { Some(Arc::clone(entry)) } else { None };
     let leadership = host.leadership();
     // Boxed, so that it does not make every waiting query larger.
-    let answer = match Box::pin(execute(host, command, caller, grant, Some(request.call), request.deadline)).await {
+    let error = match Box::pin(execute(host, command, caller, grant, Some(request.call), request.deadline)).await {
         Ok(outcome) => {
             let reply = write_response(host, &outcome, response_kind, pretty);
             return Attempt::Done(match follow_up {
@@ -117,15 +119,16 @@ pub(super) async fn write<H: Host>(
                 _ => http::mesh::support::with_warnings(entry.as_deref(), reply),
             });
         }
-        Err(answer) => answer,
+        Err(error) => error,
     };
-    match answer {
-        Answer::DiskFailed => {
+
+    match error {
+        WriteError::DiskFailed => {
             let effect = "the write may or may not have happened, read it back before trying again";
             return Attempt::Done(Reply::text(500, format!("outcome unknown: {}; {effect}", disk_failure(host))));
         }
         // The leader's disk has failed. Give it time to hand over or recover before the client gets an error.
-        Answer::Unserved(Unserved::Busy) if host.view().leads_read_only() => {
+        WriteError::Unserved(Unserved::Busy) if host.view().leads_read_only() => {
             host.pause(DISK_HOLD.min(host.hold()), leadership).await;
             if host.leadership() == leadership && host.view().leads_read_only() {
                 let remedy = "no other server can take over; free some space or repair the disk";
@@ -134,7 +137,7 @@ pub(super) async fn write<H: Host>(
         }
         _ => {}
     }
-    not_applied(&answer)
+    error.into()
 }
 
 /// A client's write of a node replaces its metadata. Without the mark, the leader would take the agent for a lost member.

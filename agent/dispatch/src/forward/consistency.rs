@@ -6,7 +6,6 @@
 use crate::host::Host;
 use lictor_api::call::{Consistency, Plan, Read, Subject};
 use lictor_base::time::Instant;
-use lictor_core::effect::Answer;
 use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
 use std::net::SocketAddr;
@@ -100,11 +99,7 @@ pub async fn consistent_view<H: Host>(
 /// # Errors
 /// [`Unserved`] if no majority responds in time.
 pub async fn confirmed_view<H: Host>(host: &H, deadline: Instant) -> Result<Arc<View>, Unserved> {
-    let index = match host.read_index(deadline).await {
-        Answer::ReadAt(index) => index,
-        Answer::Unserved(reason) => return Err(reason),
-        _ => return Err(Unserved::NoLeader),
-    };
+    let index = host.read_index(deadline).await?;
     while !host.reach(index, deadline.min(host.now() + REACH_INTERVAL)).await {
         if host.now() >= deadline || host.view().is_outdated(host.now()) {
             return Err(Unserved::NoLeader);

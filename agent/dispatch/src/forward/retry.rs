@@ -7,8 +7,6 @@ use lictor_api::hub::RELEASE_INTERVAL;
 use lictor_base::backoff::Backoff;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
-use lictor_catalog::Outcome;
-use lictor_core::effect::Answer;
 use lictor_core::unserved::Unserved;
 use std::convert::Infallible;
 use std::time::Duration;
@@ -113,14 +111,6 @@ impl RetryState {
         if has_new_leader {
             self.backoff = RETRY;
         }
-    }
-}
-
-/// The result of a proposal.
-pub(crate) fn proposal_attempt(response: Answer) -> Attempt<Outcome> {
-    match response {
-        Answer::Applied(outcome) => Attempt::Done(outcome),
-        other => not_applied(&other),
     }
 }
 
@@ -232,13 +222,6 @@ pub fn retry_delay<H: Host>(host: &H, delay: Duration) -> Duration {
 fn overload_delay<H: Host>(host: &H) -> Duration {
     let retry_after = servers::table(host).retry_after(host.now());
     retry_after.map_or(Duration::ZERO, |delay| delay / 2 + host.rng().span(delay))
-}
-
-pub(crate) const fn not_applied<T>(response: &Answer) -> Attempt<T> {
-    match response {
-        Answer::Unserved(reason) => Attempt::Unserved(*reason),
-        _ => Attempt::Lost,
-    }
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! The result of one attempt at a request.
 
+use lictor_core::effect::WriteError;
 use lictor_core::unserved::Unserved;
 
 /// The result of one attempt; `T` is its response.
@@ -12,13 +13,11 @@ pub enum Attempt<T> {
     Lost,
 }
 
-impl<T> Attempt<T> {
-    /// Converts the response, if there is one.
-    pub(crate) fn map<U>(self, convert: impl FnOnce(T) -> U) -> Attempt<U> {
-        match self {
-            Self::Done(response) => Attempt::Done(convert(response)),
-            Self::Unserved(reason) => Attempt::Unserved(reason),
-            Self::Lost => Attempt::Lost,
+impl<T> From<WriteError> for Attempt<T> {
+    fn from(error: WriteError) -> Self {
+        match error {
+            WriteError::Unserved(reason) => Self::Unserved(reason),
+            WriteError::Unknown | WriteError::DiskFailed => Self::Lost,
         }
     }
 }

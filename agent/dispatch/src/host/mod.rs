@@ -17,9 +17,10 @@ use lictor_api::hub::{Found, Unheard};
 use lictor_api::rpc::transport::{ConnectionKey, RpcError, RpcRequest, RpcResponse};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
-use lictor_catalog::{Authority, Command, Index};
+use lictor_catalog::{Authority, Command, Index, Outcome};
 use lictor_config::facts::Facts;
-use lictor_core::effect::Answer;
+use lictor_core::effect::{Answer, WriteError};
+use lictor_core::unserved::Unserved;
 use lictor_core::view::{LocalView, View};
 use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
@@ -81,10 +82,10 @@ pub trait Host: Sized + Sync {
     fn yield_now(&self) -> impl Future<Output = ()> + Send;
 
     /// Proposes a command to this server's log.
-    fn write(&self, command: Command, deadline: Instant) -> impl Future<Output = Answer> + Send;
+    fn write(&self, command: Command, deadline: Instant) -> impl Future<Output = Result<Outcome, WriteError>> + Send;
 
     /// Asks a majority for the current commit index.
-    fn read_index(&self, deadline: Instant) -> impl Future<Output = Answer> + Send;
+    fn read_index(&self, deadline: Instant) -> impl Future<Output = Result<Index, Unserved>> + Send;
 
     /// Has this agent perform an action.
     fn act(&self, act: AgentAction, deadline: Instant) -> impl Future<Output = Answer> + Send;
@@ -141,4 +142,9 @@ pub trait ClusterMember: Host {
     fn sign_intermediate(&self, root: &Authority, datacenter: &str, key: &[u8]) -> Result<Authority, impl Display> {
         intermediate::sign(root, datacenter, key, self.unix_ms() / 1000)
     }
+}
+
+/// Has this agent perform an action without a result. Returns whether it is known to be done.
+pub(crate) async fn perform<H: Host>(host: &H, action: AgentAction, timeout: Duration) -> bool {
+    host.act(action, host.now() + timeout).await == Answer::Done
 }

@@ -5,13 +5,12 @@
 use super::leader;
 use super::state::RECOVERY;
 use crate::forward;
-use crate::host::{Host, sleep};
+use crate::host::{Host, perform, sleep};
 use crate::servers::{self, Policy, Urgency, Verdict};
 use lictor_api::rpc::monitor::ProtectedRequest;
 use lictor_catalog::Status;
 use lictor_catalog::model::ServiceId;
 use lictor_core::act::AgentAction;
-use lictor_core::effect::Answer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -35,7 +34,7 @@ async fn report_minimums<H: Host>(host: &H) {
             host.state().servers().heartbeat().map(|heartbeat| heartbeat.status.minimums.clone())
         };
         if let Some(minimums) = minimums.filter(|minimums| *minimums != applied)
-            && host.act(AgentAction::SetMinimums(minimums.clone()), host.now() + TIMEOUT).await == Answer::Done
+            && perform(host, AgentAction::SetMinimums(minimums.clone()), TIMEOUT).await
         {
             applied = minimums;
         }
@@ -63,9 +62,7 @@ async fn protect<H: Host>(host: &H) {
             }
         }
         let protected: Vec<_> = until.keys().cloned().map(ServiceId::from).collect();
-        if protected != applied
-            && host.act(AgentAction::Protect(protected.clone()), host.now() + TIMEOUT).await == Answer::Done
-        {
+        if protected != applied && perform(host, AgentAction::Protect(protected.clone()), TIMEOUT).await {
             applied = protected;
         }
     }

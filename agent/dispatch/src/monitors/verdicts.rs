@@ -29,7 +29,7 @@ pub async fn run<H: Host>(host: &H, state: &State) {
         };
         if let Some(command) = command {
             // Verdicts that are lost are found again.
-            host.write(Command::Health(command), host.now() + CALL_TIMEOUT).await;
+            let _ = host.write(Command::Health(command), host.now() + CALL_TIMEOUT).await;
             interval = INTERVAL_AFTER_WRITE;
         }
         unless(new_voter, host.pause(interval, leadership)).await;

@@ -8,7 +8,7 @@
 use super::{Peer, PeerConnection, PortError, Security};
 use crate::authorize::{authorize_node_write, identify_locally};
 use crate::forward::CALL_TIMEOUT;
-use crate::host::{ClusterMember, Host, with_timeout};
+use crate::host::{ClusterMember, Host, perform, with_timeout};
 use crate::servers::gossip;
 use lictor_api::acl::Principal;
 use lictor_api::call::AgentAction;
@@ -17,7 +17,6 @@ use lictor_api::rpc::credentials::{AdmissionRequest, Credentials, KEYS_WAIT, Key
 use lictor_catalog::command::CREDENTIALS_LEVEL;
 use lictor_catalog::model::Secret;
 use lictor_consensus::Member as Voter;
-use lictor_core::effect::Answer;
 use lictor_core::server::tags::ServerTags;
 use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
@@ -194,10 +193,8 @@ pub(super) async fn admit_server<H: Host>(
         let is_member = cluster.is_some() && view.servers.iter().any(|server| server.id == sender.id);
         return Err(if is_member { Unserved::Busy.into() } else { PortError::NoServerToken(hello.name.clone()) });
     }
-    match host.act(AgentAction::AdmitServer(Voter { engine, node: hello.node }), host.now() + CALL_TIMEOUT).await {
-        Answer::Done => Ok(()),
-        _ => Err(Unserved::NoLeader.into()),
-    }
+    let action = AgentAction::AdmitServer(Voter { engine, node: hello.node });
+    if perform(host, action, CALL_TIMEOUT).await { Ok(()) } else { Err(Unserved::NoLeader.into()) }
 }
 
 /// Waits until this server's gossip keys differ from the caller's, and seals them with one that both have.

@@ -1,6 +1,6 @@
 //! This agent's gossip with the servers, and its keys.
 
-use crate::host::Host;
+use crate::host::{Host, perform};
 use lictor_api::call::AgentAction;
 use lictor_core::effect::Answer;
 use lictor_core::server::tags::ServerTags;
@@ -52,5 +52,5 @@ pub(crate) async fn keys<H: Host>(host: &H) -> Option<Vec<Key>> {
 /// Takes the keys from a server if their primary key is not this agent's, and returns whether it has.
 pub(crate) async fn adopt_keys<H: Host>(host: &H, new: Vec<Key>) -> bool {
     let differs = !new.is_empty() && keys(host).await.is_none_or(|own| own.first() != new.first());
-    differs && host.act(AgentAction::AdoptKeys(new), host.now() + TIMEOUT).await == Answer::Done
+    differs && perform(host, AgentAction::AdoptKeys(new), TIMEOUT).await
 }

@@ -2,8 +2,7 @@
 
 use crate::authorize::{Filtered, Grant, execute, identify_locally};
 use crate::forward::{
-    CALL_TIMEOUT, Target, budget_ms, consistent_view, deadline, failed_attempt, not_applied, place_write, retry,
-    with_retries,
+    CALL_TIMEOUT, Target, budget_ms, consistent_view, deadline, failed_attempt, place_write, retry, with_retries,
 };
 use crate::host::{Attempt, Host, Operation};
 use crate::servers::{self, Link, Policy, Prefer, SERVER_HOLD, Traffic, Urgency, Verdict};
@@ -134,7 +133,7 @@ async fn execute_here<H: Host>(
         Ok(caller) => match worth_writing(host, command.clone(), &caller.may) {
             Some(command) => execute(host, command, &caller, Grant::AgentSync, None, deadline)
                 .await
-                .map_or_else(|answer| not_applied(&answer), Attempt::Done),
+                .map_or_else(Attempt::from, Attempt::Done),
             None => Attempt::Done(Filtered::outcome(Outcome::Done, &caller.may)),
         },
         // A leader without a lease may have a successor that knows the token.

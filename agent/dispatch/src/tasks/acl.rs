@@ -62,7 +62,7 @@ async fn delete_expired<H: Host>(host: &H) {
     }
     for invitation in invitations {
         if is_due(invitation.created_ms(), invitation.expires_ms()) {
-            write(Command::Enrolment(EnrolmentCommand::Expire(invitation.id()))).await;
+            let _ = write(Command::Enrolment(EnrolmentCommand::Expire(invitation.id()))).await;
         }
     }
 }

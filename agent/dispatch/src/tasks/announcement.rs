@@ -4,7 +4,7 @@
 //! servers, that gossip would add to it. So a client agent waits for a random time, and stays silent if enough others
 //! have announced the same.
 
-use crate::host::{Host, sleep};
+use crate::host::{Host, perform, sleep};
 use lictor_api::call::AgentAction;
 use lictor_api::conditions::{self, Conditions};
 use lictor_base::backoff::stretch;
@@ -12,7 +12,6 @@ use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::model::ConditionKind::{ServerConnection, ServerRefused};
 use lictor_core::conditions::CONDITION_TAG;
-use lictor_core::effect::Answer;
 use lictor_gossip::Member;
 use std::time::Duration;
 
@@ -55,7 +54,7 @@ impl Announcement {
                 return;
             }
         }
-        if host.act(AgentAction::AnnounceConditions(tag.clone()), host.now() + TIMEOUT).await == Answer::Done {
+        if perform(host, AgentAction::AnnounceConditions(tag.clone()), TIMEOUT).await {
             self.tag = tag;
         }
     }

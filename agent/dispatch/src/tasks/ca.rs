@@ -39,7 +39,7 @@ pub async fn maintain<H: Host, E: Display>(
         loop {
             sleep(host, EXPIRY_INTERVAL).await;
             if let Some(command) = expiry(host, settings).await {
-                host.write(Command::Mesh(command), host.now() + CALL_TIMEOUT).await;
+                let _ = host.write(Command::Mesh(command), host.now() + CALL_TIMEOUT).await;
             }
         }
     };

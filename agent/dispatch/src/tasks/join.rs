@@ -1,6 +1,6 @@
 //! Keeps an agent joined: whenever it lacks its servers, it tries the configured addresses again.
 
-use crate::host::{ClusterMember, Host, sleep, unless, with_timeout};
+use crate::host::{ClusterMember, Host, perform, sleep, unless, with_timeout};
 use crate::servers;
 use futures_util::future::join;
 use lictor_base::backoff::Backoff;
@@ -177,8 +177,7 @@ impl<H: ClusterMember, F: FnOnce()> Lan<'_, H, F> {
             return None;
         }
         let result = request(*host, AgentAction::JoinConfigured(names.clone())).await;
-        while self.attempts == 0 && host.act(AgentAction::EndSearch, host.now() + ATTEMPT_TIMEOUT).await != Answer::Done
-        {
+        while self.attempts == 0 && !perform(*host, AgentAction::EndSearch, ATTEMPT_TIMEOUT).await {
             sleep(*host, FIRST_DELAY).await;
         }
         Some(result)

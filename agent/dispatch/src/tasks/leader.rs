@@ -4,7 +4,6 @@ use crate::forward::CALL_TIMEOUT;
 use crate::host::{Host, sleep};
 use lictor_base::backoff::Backoff;
 use lictor_catalog::{Command, Index, Outcome};
-use lictor_core::effect::Answer;
 use lictor_core::view::View;
 use std::time::Duration;
 
@@ -30,7 +29,7 @@ pub(super) async fn maintain<H: Host>(host: &H, mut next_write: impl FnMut(&View
         drop(view);
         match command {
             Some(command) => match host.write(command, host.now() + CALL_TIMEOUT).await {
-                Answer::Applied(outcome) if !matches!(outcome, Outcome::Refused(_)) => backoff = RETRY,
+                Ok(outcome) if !matches!(outcome, Outcome::Refused(_)) => backoff = RETRY,
                 _ => host.pause(backoff.delay(&mut host.rng()), leadership).await,
             },
             None if leading => batches.next(host, applied).await,

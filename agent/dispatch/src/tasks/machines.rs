@@ -38,7 +38,9 @@ impl Absences {
         let overdue = self.since.iter().filter(|(_, since)| now.since(**since) >= timeout);
         let overdue: Vec<_> = overdue.map(|(machine, _)| *machine).collect();
         for batch in overdue.chunks(BATCH_MAX) {
-            host.write(Command::Enrolment(EnrolmentCommand::Forget(batch.to_vec())), host.now() + CALL_TIMEOUT).await;
+            let _ = host
+                .write(Command::Enrolment(EnrolmentCommand::Forget(batch.to_vec())), host.now() + CALL_TIMEOUT)
+                .await;
         }
     }
 }

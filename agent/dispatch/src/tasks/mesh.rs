@@ -8,7 +8,6 @@ use lictor_api::http::mesh::entries::prepare;
 use lictor_api::http::refusal;
 use lictor_catalog::mesh::ConfigEntry;
 use lictor_catalog::{Command, Index, MeshCommand, Outcome, Refusal};
-use lictor_core::effect::Answer;
 use std::sync::Arc;
 
 /// Writes the entries that do not exist, the first time that this server leads. They may be in any order. A
@@ -55,7 +54,7 @@ async fn create<H: Host>(host: &H, entry: &Arc<ConfigEntry>) -> Result<(), Refus
         }
         drop(view);
         let command = Command::Mesh(MeshCommand::Put { entry: Arc::clone(entry), cas: Some(Index(0)) });
-        if can_write && let Answer::Applied(outcome) = host.write(command, host.now() + CALL_TIMEOUT).await {
+        if can_write && let Ok(outcome) = host.write(command, host.now() + CALL_TIMEOUT).await {
             return if let Outcome::Refused(cause) = outcome { Err(cause) } else { Ok(()) };
         }
         batches.next(host, applied).await;

@@ -5,7 +5,7 @@
 
 use super::{LOG, join};
 use crate::forward::{self, CALL_TIMEOUT};
-use crate::host::{Host, sleep, with_timeout};
+use crate::host::{Host, perform, sleep, with_timeout};
 use crate::servers::state::READ_TIMEOUT;
 use crate::servers::{self, Policy, Prefer, Urgency, Verdict};
 use futures_util::future::join_all;
@@ -16,7 +16,6 @@ use lictor_api::rpc::transport::RpcError;
 use lictor_base::backoff::Backoff;
 use lictor_base::time::Instant;
 use lictor_catalog::model::{Condition, ConditionKind};
-use lictor_core::effect::Answer;
 use lictor_core::unserved::Unserved;
 use lictor_gossip::{Lineage, Member};
 use std::collections::BTreeSet;
@@ -133,10 +132,7 @@ async fn search<H: Host>(host: &H, lookup: &impl ServerLookup, entries: &mut Ent
     let servers = Vec::from_iter(servers.iter().map(Member::from));
     servers::table(host).assume_members(size);
     let action = AgentAction::SetServers { cluster, servers, size };
-    match host.act(action, host.now() + CALL_TIMEOUT).await {
-        Answer::Done => Ok(()),
-        _ => Err(SearchError::Request(Unserved::Busy.into())),
-    }
+    if perform(host, action, CALL_TIMEOUT).await { Ok(()) } else { Err(SearchError::Request(Unserved::Busy.into())) }
 }
 
 /// The list of the agent's own cluster or, if no address leads there, that of a cluster which replaces it.

@@ -18,7 +18,6 @@ use lictor_catalog::model::Secret;
 use lictor_catalog::model::Token;
 use lictor_catalog::replication::{Intermediate, ReplicationCommand, Roots, SharedChange, SharedRows, SharedVersion};
 use lictor_catalog::{Authority, Command, Index, Outcome, Store};
-use lictor_core::effect::Answer;
 use lictor_gossip::Lineage;
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -132,7 +131,7 @@ fn should_replicate<H: Host>(host: &H) -> bool {
 
 async fn write<H: Host>(host: &H, command: ReplicationCommand) -> Result<(), Error> {
     match host.write(Command::Replication(command), host.now() + CALL_TIMEOUT).await {
-        Answer::Applied(Outcome::Matched(true)) => Ok(()),
+        Ok(Outcome::Matched(true)) => Ok(()),
         _ => Err(Error::Outdated),
     }
 }

@@ -21,7 +21,6 @@ use lictor_api::conditions::{Conditions, Source};
 use lictor_catalog::bridge::{Bridge, BridgeCommand, Phase};
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_catalog::{Command, Outcome};
-use lictor_core::effect::Answer;
 use lictor_dispatch::bridge::consul::{Consul, ConsulError};
 use lictor_dispatch::bridge::state::{BridgeState, Findings};
 use lictor_dispatch::forward::CALL_TIMEOUT;
@@ -125,8 +124,8 @@ impl<H: Host> Context<'_, H> {
 
     async fn write(&self, command: Command) -> Result<(), BridgeError> {
         match self.host.write(command, self.host.now() + CALL_TIMEOUT).await {
-            Answer::Applied(Outcome::Refused(why)) => Err(BridgeError::Refused(lictor_api::http::refusal::text(&why))),
-            Answer::Applied(outcome) if outcome != Outcome::Matched(false) => Ok(()),
+            Ok(Outcome::Refused(why)) => Err(BridgeError::Refused(lictor_api::http::refusal::text(&why))),
+            Ok(outcome) if outcome != Outcome::Matched(false) => Ok(()),
             _ => Err(BridgeError::Outdated),
         }
     }

@@ -110,6 +110,6 @@ fn stored<H: Host>(host: &H, accessor: Uuid) -> Option<Arc<Token>> {
 async fn ensure<H: Host>(host: &H, token: Token) -> Result<Arc<Token>, EnrolmentError> {
     let token = tokens::complete(host, token);
     let accessor = token.accessor;
-    host.write(Command::Acl(AclCommand::Create(AclRow::Token(token))), host.now() + CALL_TIMEOUT).await;
+    let _ = host.write(Command::Acl(AclCommand::Create(AclRow::Token(token))), host.now() + CALL_TIMEOUT).await;
     stored(host, accessor).ok_or(EnrolmentError::NoToken)
 }

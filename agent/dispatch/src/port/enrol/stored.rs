@@ -39,7 +39,7 @@ pub(super) async fn redeem<H: Host>(
     let mut view = consistent_view(host, host.view(), Consistency::Default, deadline).await?;
     // Retries and refusals write nothing to the log.
     if !is_applied(&view.store, &command)? {
-        host.write(command.clone(), deadline).await;
+        let _ = host.write(command.clone(), deadline).await;
         view = host.view();
         // The name may belong to another machine by now.
         if !is_applied(&view.store, &command)? {

@@ -1,13 +1,12 @@
 //! Finds the agents that the servers do not support, and those for which the feature level must not rise by itself.
 
 use crate::forward::CALL_TIMEOUT;
-use crate::host::Host;
+use crate::host::{Host, perform};
 use crate::servers::gossip;
 use lictor_api::call::AgentAction;
 use lictor_base::list::short_list;
 use lictor_catalog::command::{CREDENTIALS_LEVEL, FEATURE_LEVEL};
 use lictor_catalog::model::{Condition, ConditionKind, SERF_HEALTH, Status};
-use lictor_core::effect::Answer;
 use lictor_core::upgrade::PREVIOUS_RELEASE;
 use lictor_core::view::View;
 use lictor_gossip::Member;
@@ -58,9 +57,7 @@ impl UpgradeDelay {
         unproved.retain(|name| can_rise && !previous.contains(name.as_str()));
 
         let is_delayed = !previous.is_empty() || !unproved.is_empty();
-        if is_delayed != self.is_delayed
-            && host.act(AgentAction::DelayUpgrade(is_delayed), host.now() + CALL_TIMEOUT).await == Answer::Done
-        {
+        if is_delayed != self.is_delayed && perform(host, AgentAction::DelayUpgrade(is_delayed), CALL_TIMEOUT).await {
             self.is_delayed = is_delayed;
         }
 

@@ -20,9 +20,9 @@ use lictor_api::rpc::views::TokenLookup;
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
-use lictor_catalog::{Command, Index};
+use lictor_catalog::{Command, Index, Outcome};
 use lictor_config::facts::Facts;
-use lictor_core::effect::Answer;
+use lictor_core::effect::{Answer, WriteError};
 use lictor_core::unserved::Unserved;
 use lictor_core::view::{LocalView, View};
 use lictor_dispatch::cache::subscription::Subscriber;
@@ -141,12 +141,12 @@ impl Host for Dispatcher {
         task::yield_to_all().await;
     }
 
-    async fn write(&self, command: Command, deadline: Instant) -> Answer {
-        self.handle.write(command, deadline).await
+    async fn write(&self, command: Command, deadline: Instant) -> Result<Outcome, WriteError> {
+        self.handle.write(command, deadline).await.into_outcome()
     }
 
-    async fn read_index(&self, deadline: Instant) -> Answer {
-        self.handle.read_index(deadline).await
+    async fn read_index(&self, deadline: Instant) -> Result<Index, Unserved> {
+        self.handle.read_index(deadline).await.into_read_index()
     }
 
     async fn act(&self, act: AgentAction, deadline: Instant) -> Answer {
