@@ -14,7 +14,7 @@ use lictor_core::agent::LEAVE_TIMEOUT;
 use lictor_dispatch::cache::{refresh, subscription};
 use lictor_dispatch::dispatch::leaves;
 use lictor_dispatch::forward::hand_over;
-use lictor_dispatch::host::Host as _;
+use lictor_dispatch::host::{Clock as _, Host as _, Machine as _, StateMachine as _};
 use lictor_dispatch::monitors::{monitor, protection, verdicts};
 use lictor_dispatch::servers::connections;
 use lictor_dispatch::sync::{reboot, registration};

@@ -7,7 +7,7 @@ use super::world::World;
 use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind, RpcError};
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
-use lictor_dispatch::host::Host as _;
+use lictor_dispatch::host::{Clock as _, Machine as _};
 use lictor_dispatch::servers::state::Timing;
 use lictor_dispatch::tasks::servers::ServerLookup as _;
 use std::collections::BTreeMap;

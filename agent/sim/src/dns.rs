@@ -9,7 +9,7 @@ use lictor_catalog::shared_node::SHARED_NODE;
 use lictor_catalog::{Authorizer, Scope, Status, Store, query};
 use lictor_dispatch::cache::dns::{DnsLookup, DnsRows};
 use lictor_dispatch::cache::lookup::Staleness;
-use lictor_dispatch::host::Host as _;
+use lictor_dispatch::host::{Clock as _, Host as _, StateMachine as _};
 use lictor_dns::message::{self, Client, Needs, Outcome, Transport};
 use lictor_dns::{NoDatacenter, Settings, Source, Unavailable};
 use std::collections::BTreeSet;

@@ -11,7 +11,7 @@ use super::tls::{self, Tls};
 use bytes::Bytes;
 use lictor_api::acl::TokenResolver;
 use lictor_api::ca::authority::Key;
-use lictor_api::call::{AgentAction, Call, Certify, LeafRead, Read, Reply, Survey};
+use lictor_api::call::{AgentAction, Call, Certify, Read, Reply, Survey};
 use lictor_api::hub::{Found, Recent, Thresholds, Unheard};
 use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind, RpcError, RpcRequest, RpcResponse};
 use lictor_api::rpc::{self, Failed};
@@ -24,8 +24,7 @@ use lictor_core::effect::{Answer, WriteError};
 use lictor_core::event::Event;
 use lictor_core::unserved::Unserved;
 use lictor_core::view::{LocalView, View};
-use lictor_dispatch::dispatch::leaves::{self, KeyGenerator};
-use lictor_dispatch::host::{Attempt, ClusterMember, Host, Operation};
+use lictor_dispatch::host::{Attempt, Clock, Host, Machine, Operation, StateMachine, Transport};
 use lictor_dispatch::servers::state::Timing;
 use lictor_dispatch::state::State;
 use lictor_dispatch::tasks::dependencies::Dependencies;
@@ -33,15 +32,11 @@ use lictor_dispatch::tasks::servers::ServerLookup;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 use uuid::Uuid;
-
-/// Maximum time for which a call is held while there is no leader: the default of `rpc_hold_timeout`.
-const RPC_HOLD_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// A request of a task.
 pub(super) enum TaskRequest {
@@ -242,25 +237,8 @@ impl ServerLookup for SimHost {
     }
 }
 
-impl ClusterMember for SimHost {
-    fn cluster(&self) -> Option<Uuid> {
-        self.poll_state().cluster
-    }
-
-    fn sign_intermediate(&self, root: &Authority, _: &str, _: &[u8]) -> Result<Authority, impl std::fmt::Display> {
-        Ok::<_, std::convert::Infallible>(tls::intermediate(root, self.secret(), self.unix_ms()))
-    }
-}
-
 pub(super) fn decoded<T: DeserializeOwned>(answer: &Bytes) -> Result<T, Failed> {
     rpc::decode(answer).or(Err(Failed::Lost))
-}
-
-impl KeyGenerator for SimHost {
-    fn generate_key(&self) -> Result<Key, impl std::fmt::Display> {
-        // The form of an uncompressed point.
-        Ok::<_, std::convert::Infallible>(Key { public: vec![4; 65], private: tls::KEY.to_vec() })
-    }
 }
 
 impl Host for SimHost {
@@ -268,44 +246,26 @@ impl Host for SimHost {
         &self.facts
     }
 
-    fn view(&self) -> Arc<View> {
-        Arc::clone(&self.poll_state().view)
-    }
-
-    fn local(&self) -> Arc<LocalView> {
-        Arc::clone(&self.poll_state().local)
-    }
-
-    fn now(&self) -> Instant {
-        self.poll_state().now
-    }
-
-    fn unix_ms(&self) -> u64 {
-        self.poll_state().unix_ms
+    fn state(&self) -> &State {
+        &self.state
     }
 
     fn resolver(&self) -> &TokenResolver {
         &self.token_resolver
     }
 
-    fn secret(&self) -> Uuid {
-        self.poll_state().rng.uuid()
-    }
-
-    fn reset_file(&self, _: Index) -> Option<Index> {
-        None
-    }
-
-    fn rng(&self) -> Rng {
-        self.poll_state().rng.split()
-    }
-
-    fn hold(&self) -> Duration {
-        RPC_HOLD_TIMEOUT
-    }
-
     fn over_rate(&self, _: Operation) -> Option<Reply> {
         None
+    }
+}
+
+impl Clock for SimHost {
+    fn now(&self) -> Instant {
+        self.poll_state().now
+    }
+
+    fn unix_ms(&self) -> u64 {
+        self.poll_state().unix_ms
     }
 
     fn leadership(&self) -> u64 {
@@ -323,6 +283,20 @@ impl Host for SimHost {
         if self.is_charged.load(Ordering::Relaxed) {
             self.submit(TaskRequest::Pause(Duration::ZERO)).await;
         }
+    }
+}
+
+impl StateMachine for SimHost {
+    fn view(&self) -> Arc<View> {
+        Arc::clone(&self.poll_state().view)
+    }
+
+    fn local(&self) -> Arc<LocalView> {
+        Arc::clone(&self.poll_state().local)
+    }
+
+    fn cluster(&self) -> Option<Uuid> {
+        self.poll_state().cluster
     }
 
     async fn write(&self, command: Command, deadline: Instant) -> Result<Outcome, WriteError> {
@@ -352,23 +326,9 @@ impl Host for SimHost {
             _ => Err(Unheard::Stopped),
         }
     }
+}
 
-    async fn survey(&self, _: Survey, _: &Call, _: &View) -> Reply {
-        Reply::text(501, "a simulated agent has no machine")
-    }
-
-    fn leaf<'a>(&'a self, read: &'a LeafRead) -> Pin<Box<dyn Future<Output = Reply> + Send + 'a>> {
-        Box::pin(leaves::read(self, &self.state, read))
-    }
-
-    fn certify(&self, request: &Certify, view: &View) -> Attempt<Reply> {
-        tls::leaf(request, view, self.unix_ms()).map_or(Attempt::Unserved(Unserved::NotCaughtUp), Attempt::Done)
-    }
-
-    fn state(&self) -> &State {
-        &self.state
-    }
-
+impl Transport for SimHost {
     async fn exchange(&self, request: RpcRequest) -> Result<RpcResponse, RpcError> {
         let RpcRequest { to, path, body, timeout } = request;
         let (server, _connection) = self.connect(to).await?;
@@ -400,5 +360,36 @@ impl Host for SimHost {
 
     fn promote_spare(&self, server: SocketAddr) {
         self.pool.promote_spare(server);
+    }
+}
+
+impl Machine for SimHost {
+    fn secret(&self) -> Uuid {
+        self.poll_state().rng.uuid()
+    }
+
+    fn rng(&self) -> Rng {
+        self.poll_state().rng.split()
+    }
+
+    fn reset_file(&self, _: Index) -> Option<Index> {
+        None
+    }
+
+    async fn survey(&self, _: Survey, _: &Call, _: &View) -> Reply {
+        Reply::text(501, "a simulated agent has no machine")
+    }
+
+    fn generate_key(&self) -> Result<Key, impl std::fmt::Display> {
+        // The form of an uncompressed point.
+        Ok::<_, std::convert::Infallible>(Key { public: vec![4; 65], private: tls::KEY.to_vec() })
+    }
+
+    fn certify(&self, request: &Certify, view: &View) -> Attempt<Reply> {
+        tls::leaf(request, view, self.unix_ms()).map_or(Attempt::Unserved(Unserved::NotCaughtUp), Attempt::Done)
+    }
+
+    fn sign_intermediate(&self, root: &Authority, _: &str, _: &[u8]) -> Result<Authority, impl std::fmt::Display> {
+        Ok::<_, std::convert::Infallible>(tls::intermediate(root, self.secret(), self.unix_ms()))
     }
 }

@@ -17,7 +17,7 @@ use lictor_catalog::command::{CaUpdate, Successor};
 use lictor_catalog::model::Authority;
 use lictor_catalog::{Command, MeshCommand};
 use lictor_core::view::View;
-use lictor_dispatch::host::Host as _;
+use lictor_dispatch::host::{Clock as _, Machine as _, StateMachine as _};
 use lictor_dispatch::port::enrol::{self, EnrolmentError};
 use lictor_dispatch::port::{Peer, PeerConnection, Security};
 use lictor_dispatch::tasks::enrol::AgentCertificate;

@@ -11,7 +11,7 @@ use lictor_base::cursor::Cursor;
 use lictor_base::sync::lock;
 use lictor_catalog::{Status, Store, query};
 use lictor_dispatch::dispatch::serve;
-use lictor_dispatch::host::Host as _;
+use lictor_dispatch::host::{Clock as _, Machine as _};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};

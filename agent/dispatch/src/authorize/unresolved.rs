@@ -37,7 +37,7 @@ pub(super) async fn identify<H: Host>(host: &H, view: &View, request: &RequestCo
 async fn wait_for_servers<H: Host>(host: &H, request: &RequestContext<'_>) -> Option<Identity> {
     // The agent has been looking up its default token since its start.
     let since = if request.call.secret().is_empty() { host.state().mark_start(host.now()) } else { request.begun };
-    let remaining = host.hold().checked_sub(host.now().since(since))?;
+    let remaining = host.facts().config.rpc_hold_timeout.checked_sub(host.now().since(since))?;
     let attempt = async || {
         // A busy server may need longer than the first timeout for every lookup.
         let timeout = READ_TIMEOUT + host.now().since(request.begun);

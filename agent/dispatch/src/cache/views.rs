@@ -3,7 +3,7 @@
 use crate::authorize;
 use crate::bridge::consul::await_token;
 use crate::forward::recent_view;
-use crate::host::{ClusterMember, Host, unless};
+use crate::host::{Host, unless};
 use crate::sync::rows;
 use bytes::Bytes;
 use futures_util::future::{AbortHandle, Abortable, Either, select};
@@ -32,7 +32,7 @@ const REEVALUATE_MIN: Duration = Duration::from_secs(1);
 /// Maximum number of open requests of one subscriber: twice the number of views that it caches.
 pub(crate) const WATCHES_MAX: usize = 8192;
 
-fn stamp<H: ClusterMember>(host: &H, view: &View, age: Duration) -> Stamp {
+fn stamp<H: Host>(host: &H, view: &View, age: Duration) -> Stamp {
     let history = host.cluster().map(|cluster| History { cluster, restore: view.store.last_restore() });
     Stamp { history, index: Some(view.store.index()), age }
 }
@@ -49,7 +49,7 @@ impl Response {
         Self { view, content, rows: Bytes::new() }
     }
 
-    fn encode<H: ClusterMember>(self, host: &H, token: &str, request: u64, age: Duration) -> Bytes {
+    fn encode<H: Host>(self, host: &H, token: &str, request: u64, age: Duration) -> Bytes {
         let (content, rows, token_expires_ms) =
             match (authorize::identify_locally(host, &self.view, token), self.content) {
                 (Ok(caller), content) => (content, self.rows, caller.expires_ms),
@@ -66,7 +66,7 @@ impl Response {
     }
 }
 
-pub(crate) async fn fetch<H: ClusterMember>(host: &H, request: ViewRequest) -> Result<Bytes, Unserved> {
+pub(crate) async fn fetch<H: Host>(host: &H, request: ViewRequest) -> Result<Bytes, Unserved> {
     let ViewRequest { sent, scope, token, max_age } = request;
     let (view, age) = recent_view(host, max_age).await?;
     if scope.estimate_size(&view.store) >= host.state().thresholds.large {
@@ -97,7 +97,7 @@ pub(crate) async fn identify<H: Host>(host: &H, secret: &str) -> Result<(TokenRe
     Ok((if is_new { look_up(&host.view()) } else { found }, age))
 }
 
-pub(crate) fn registration<H: ClusterMember>(host: &H, node: Option<&str>) -> Result<Registration, Unserved> {
+pub(crate) fn registration<H: Host>(host: &H, node: Option<&str>) -> Result<Registration, Unserved> {
     let view = host.view();
     let node = node.and_then(|node| view.store.node(node)).map(|node| node.create_index);
     let stamp = stamp(host, &view, view.age(host.now()));
@@ -115,7 +115,7 @@ struct Watches {
 
 /// Serves a subscription, until the stream fails or this server cannot serve it. `heartbeat` gives the
 /// content for one.
-pub async fn subscription<H: ClusterMember>(
+pub async fn subscription<H: Host>(
     host: &H,
     token: &str,
     heartbeat: impl Fn(&View) -> Content,

@@ -116,7 +116,7 @@ fn wait_failure(error: Unheard) -> Attempt<Reply> {
     }
 }
 
-/// Evaluates a read in `view` or a later state, as [`Host::find`] does. A large one goes through the hub, which runs it
+/// Evaluates a read in `view` or a later state, as `host.find` does. A large one goes through the hub, which runs it
 /// on another thread, within the memory budget, and once for equal reads.
 pub(super) async fn find<H: Host>(
     host: &H,

@@ -7,7 +7,7 @@ use super::serve;
 use crate::host::{Host, sleep, unless, with_timeout};
 use crate::state::State;
 use crate::state::leaves::{CachedLeaf, Hosts, RootsVersion};
-use lictor_api::ca::authority::Key;
+use futures_util::future::BoxFuture;
 use lictor_api::call::{Call, LeafRead, Method, Params, Reply};
 use lictor_api::http::connect::{read_signed, signing_request};
 use lictor_api::http::meta::ResponseKind;
@@ -19,7 +19,6 @@ use lictor_catalog::Index;
 use lictor_catalog::mesh::IngressGateway;
 use lictor_catalog::model::ServiceKind;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,13 +33,13 @@ const DATE_INTERVAL: Duration = Duration::from_secs(3);
 /// too.
 const ENTRY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A host that generates private keys. The simulator does so without cryptography.
-pub trait KeyGenerator: Host {
-    fn generate_key(&self) -> Result<Key, impl Display>;
+/// Responds once the certificate's index is above the client's, or the client's wait is over. Boxed, since it makes
+/// requests of its own.
+pub(super) fn read<'a, H: Host>(host: &'a H, read: &'a LeafRead) -> BoxFuture<'a, Reply> {
+    Box::pin(read_or_wait(host, host.state(), read))
 }
 
-/// Responds once the certificate's index is above the client's, or the client's wait is over.
-pub async fn read<H: KeyGenerator>(host: &H, state: &State, read: &LeafRead) -> Reply {
+async fn read_or_wait<H: Host>(host: &H, state: &State, read: &LeafRead) -> Reply {
     let min_index = read.blocking.map_or(0, |blocking| blocking.min_index.0);
     let until = host.now() + read.blocking.map_or(Duration::ZERO, |blocking| blocking.wait);
     let mut is_hit = true;
@@ -89,7 +88,7 @@ pub async fn read<H: KeyGenerator>(host: &H, state: &State, read: &LeafRead) -> 
 }
 
 /// Generates a key and has the leader sign it.
-async fn issue<H: KeyGenerator>(host: &H, read: &LeafRead, hosts: Hosts) -> Result<CachedLeaf, Reply> {
+async fn issue<H: Host>(host: &H, read: &LeafRead, hosts: Hosts) -> Result<CachedLeaf, Reply> {
     let seen = host.now();
     let reply = next_response(host, ROOTS, "", &mut Cursor::new(RETRY)).await;
     let roots = RootsVersion { index: reply.index().filter(|_| reply.status == 200).ok_or(reply)?, seen };

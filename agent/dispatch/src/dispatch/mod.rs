@@ -300,7 +300,7 @@ pub(crate) async fn execute<H: Host>(host: &H, view: Arc<View>, request: &Reques
         }
         Plan::Survey(survey) => Attempt::Done(Box::pin(host.survey(survey, request.call, &view)).await),
         Plan::Readiness => Attempt::Done(readiness::reply(host, request.call.params.has("quorum"))),
-        Plan::Leaf(read) => Attempt::Done(host.leaf(&read).await),
+        Plan::Leaf(read) => Attempt::Done(leaves::read(host, &read).await),
         Plan::Certify(request) => host.certify(&request, &view),
         Plan::Verify(verification) => Box::pin(verify::verify(host, request, *verification)).await,
         // By now this server leads, which the next attempt will see.

@@ -129,7 +129,7 @@ pub(super) async fn write<H: Host>(
         }
         // The leader's disk has failed. Give it time to hand over or recover before the client gets an error.
         WriteError::Unserved(Unserved::Busy) if host.view().leads_read_only() => {
-            host.pause(DISK_HOLD.min(host.hold()), leadership).await;
+            host.pause(DISK_HOLD.min(host.facts().config.rpc_hold_timeout), leadership).await;
             if host.leadership() == leadership && host.view().leads_read_only() {
                 let remedy = "no other server can take over; free some space or repair the disk";
                 return Attempt::Done(Reply::text(500, format!("{}, and {remedy}", disk_failure(host))));

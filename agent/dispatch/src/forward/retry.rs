@@ -178,7 +178,8 @@ pub(crate) async fn retry<H: Host, T, F: Future<Output = Attempt<T>>>(
         Urgency::Caller => delay,
         Urgency::Background => servers::timing(host).stretched(delay),
     };
-    let mut retry = RetryState::starting(hops, operation, host.hold(), blocks_until, host.now());
+    let mut retry =
+        RetryState::starting(hops, operation, host.facts().config.rpc_hold_timeout, blocks_until, host.now());
     loop {
         // Read before the attempt, so that a change of leadership during it ends the backoff after it.
         let leadership = host.leadership();

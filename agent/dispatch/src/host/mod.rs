@@ -11,8 +11,9 @@ pub use timing::{sleep, unless, with_timeout};
 use crate::servers::state::Timing;
 use crate::state::State;
 use lictor_api::acl::TokenResolver;
+use lictor_api::ca::authority::Key;
 use lictor_api::ca::intermediate;
-use lictor_api::call::{AgentAction, Call, Certify, LeafRead, Read, Reply, Survey};
+use lictor_api::call::{AgentAction, Call, Certify, Read, Reply, Survey};
 use lictor_api::hub::{Found, Unheard};
 use lictor_api::rpc::transport::{ConnectionKey, RpcError, RpcRequest, RpcResponse};
 use lictor_base::rng::Rng;
@@ -24,48 +25,39 @@ use lictor_core::unserved::Unserved;
 use lictor_core::view::{LocalView, View};
 use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
 /// The environment of a request: threads and sockets in the real agent, a simulated process in tests. It does I/O, and
 /// makes no decisions.
-pub trait Host: Sized + Sync {
+pub trait Host: Clock + StateMachine + Transport + Machine + Sized {
     /// The agent's configuration and identity.
     fn facts(&self) -> &Facts;
-    /// The latest snapshot of the catalog and of this server's role.
-    fn view(&self) -> Arc<View>;
-    /// The latest snapshot of this agent's services, checks and gossip members.
-    fn local(&self) -> Arc<LocalView>;
+
+    /// The state between requests.
+    fn state(&self) -> &State;
+
+    /// The resolver from tokens to callers, which also holds the agent's own tokens.
+    fn resolver(&self) -> &TokenResolver;
+
+    /// Counts a catalog request against the rate limit, and returns its refusal if the limit is exceeded.
+    fn over_rate(&self, operation: Operation) -> Option<Reply>;
+}
+
+/// The time, and waiting for it.
+pub trait Clock: Sync {
     /// The monotonic clock.
     fn now(&self) -> Instant;
 
     /// The time of day as Unix time in ms.
     fn unix_ms(&self) -> u64;
 
-    /// The resolver from tokens to callers, which also holds the agent's own tokens.
-    fn resolver(&self) -> &TokenResolver;
-
-    /// A random id that cannot be guessed.
-    fn secret(&self) -> Uuid;
-
-    /// The index in the ACL bootstrap reset file, if there is one. The file is removed if the index equals `last`.
-    fn reset_file(&self, last: Index) -> Option<Index>;
-
-    fn rng(&self) -> Rng;
-
-    /// How long a request is held while no server can serve it (`rpc_hold_timeout`).
-    fn hold(&self) -> Duration;
-
-    /// Counts a catalog request against the rate limit, and returns its refusal if the limit is exceeded.
-    fn over_rate(&self, operation: Operation) -> Option<Reply>;
-
     /// A counter that rises when the leader changes, this server becomes able to serve, or the servers in gossip
     /// change.
     fn leadership(&self) -> u64;
 
-    /// Waits for `span`, or until [`Host::leadership`] differs from `seen`.
+    /// Waits for `span`, or until [`Self::leadership`] differs from `seen`.
     fn pause(&self, span: Duration, seen: u64) -> impl Future<Output = ()> + Send;
 
     /// Waits for all of `duration`.
@@ -80,6 +72,18 @@ pub trait Host: Sized + Sync {
 
     /// Waits until the tasks that are ready now have run.
     fn yield_now(&self) -> impl Future<Output = ()> + Send;
+}
+
+/// This agent's state machine: its views, its log and its actions.
+pub trait StateMachine {
+    /// The latest snapshot of the catalog and of this server's role.
+    fn view(&self) -> Arc<View>;
+
+    /// The latest snapshot of this agent's services, checks and gossip members.
+    fn local(&self) -> Arc<LocalView>;
+
+    /// The cluster of this server's log; `None` on client agents, and before it has joined one. A recovery changes it.
+    fn cluster(&self) -> Option<Uuid>;
 
     /// Proposes a command to this server's log.
     fn write(&self, command: Command, deadline: Instant) -> impl Future<Output = Result<Outcome, WriteError>> + Send;
@@ -90,7 +94,7 @@ pub trait Host: Sized + Sync {
     /// Has this agent perform an action.
     fn act(&self, act: AgentAction, deadline: Instant) -> impl Future<Output = Answer> + Send;
 
-    /// Waits until [`Host::view`] has applied this index; `false` when the deadline comes first.
+    /// Waits until [`Self::view`] has applied this index; `false` when the deadline comes first.
     fn reach(&self, index: Index, deadline: Instant) -> impl Future<Output = bool> + Send;
 
     /// Evaluates a read; `true` when an equal one was cached for the same state.
@@ -98,20 +102,10 @@ pub trait Host: Sized + Sync {
 
     /// Waits until the response of a blocking read has changed, or until `until`.
     fn wait(&self, read: &Read, until: Instant) -> impl Future<Output = Result<Found, Unheard>> + Send;
+}
 
-    /// Collects data that only the process and its machine have.
-    fn survey(&self, survey: Survey, call: &Call, view: &View) -> impl Future<Output = Reply> + Send;
-
-    /// Reads the certificate of a service, which this agent stores with its key. Boxed, as it makes requests of its
-    /// own.
-    fn leaf<'a>(&'a self, read: &'a LeafRead) -> Pin<Box<dyn Future<Output = Reply> + Send + 'a>>;
-
-    /// Signs a certificate with the cluster's root.
-    fn certify(&self, request: &Certify, view: &View) -> Attempt<Reply>;
-
-    /// The state between requests.
-    fn state(&self) -> &State;
-
+/// The connections to server ports.
+pub trait Transport {
     /// Sends a request to a server port, and opens its connection first if necessary. `Err`: no response has arrived.
     fn exchange(&self, request: RpcRequest) -> impl Future<Output = Result<RpcResponse, RpcError>> + Send;
 
@@ -133,10 +127,24 @@ pub trait Host: Sized + Sync {
     }
 }
 
-/// An agent that knows which cluster its log belongs to.
-pub trait ClusterMember: Host {
-    /// `None` on client agents, and on servers that have not joined one. A recovery changes it.
-    fn cluster(&self) -> Option<Uuid>;
+/// What only the process and its machine have: randomness, files, metrics and cryptography.
+pub trait Machine: Clock {
+    /// A random id that cannot be guessed.
+    fn secret(&self) -> Uuid;
+
+    fn rng(&self) -> Rng;
+
+    /// The index in the ACL bootstrap reset file, if there is one. The file is removed if the index equals `last`.
+    fn reset_file(&self, last: Index) -> Option<Index>;
+
+    /// Collects data that only the process and its machine have.
+    fn survey(&self, survey: Survey, call: &Call, view: &View) -> impl Future<Output = Reply> + Send;
+
+    /// Generates a private key. The simulator does so without cryptography.
+    fn generate_key(&self) -> Result<Key, impl Display>;
+
+    /// Signs a certificate with the cluster's root.
+    fn certify(&self, request: &Certify, view: &View) -> Attempt<Reply>;
 
     /// Signs the CA of a secondary datacenter. The simulator does so without cryptography.
     fn sign_intermediate(&self, root: &Authority, datacenter: &str, key: &[u8]) -> Result<Authority, impl Display> {

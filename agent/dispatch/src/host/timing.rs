@@ -6,7 +6,7 @@ use lictor_catalog::{Index, Store};
 use std::pin::pin;
 use std::time::Duration;
 
-/// Waits for all of `duration`, unlike [`Host::pause`].
+/// Waits for all of `duration`, unlike [`Clock::pause`](super::Clock::pause).
 pub fn sleep<H: Host>(host: &H, duration: Duration) -> impl Future<Output = ()> + Send {
     host.sleep(duration)
 }

@@ -4,7 +4,7 @@ use super::PortError;
 use super::credentials::Proof;
 use crate::authorize::{self, Filtered};
 use crate::forward::status;
-use crate::host::{ClusterMember, Host};
+use crate::host::Host;
 use crate::monitors::leader;
 use crate::servers;
 use crate::sync::rows;
@@ -108,7 +108,7 @@ impl PeerConnection {
     }
 
     /// Applies to each request, since this server may have had no cluster at the greeting.
-    pub fn check_cluster<H: ClusterMember>(&self, host: &H) -> Result<(), PortError> {
+    pub fn check_cluster<H: Host>(&self, host: &H) -> Result<(), PortError> {
         match (host.cluster().map(Lineage::of), self.lineage.get()) {
             (Some(ours), Some(&theirs)) if ours != theirs => Err(PortError::OtherCluster { ours, theirs }),
             _ => Ok(()),
@@ -163,7 +163,7 @@ impl PeerConnection {
     }
 
     /// For a connection that stays open, whose streams may outlast what has admitted them.
-    pub fn check_again<H: ClusterMember>(&self, host: &H) -> Result<(), PortError> {
+    pub fn check_again<H: Host>(&self, host: &H) -> Result<(), PortError> {
         self.check_revocation(host)?;
         // Until its greeting, it is served nothing.
         if self.label().is_some() { self.check_credential(host) } else { Ok(()) }

@@ -8,7 +8,7 @@
 use super::{Peer, PeerConnection, PortError, Security};
 use crate::authorize::{authorize_node_write, identify_locally};
 use crate::forward::CALL_TIMEOUT;
-use crate::host::{ClusterMember, Host, perform, with_timeout};
+use crate::host::{Host, perform, with_timeout};
 use crate::servers::gossip;
 use lictor_api::acl::Principal;
 use lictor_api::call::AgentAction;
@@ -135,7 +135,7 @@ impl PeerConnection {
         is_missing.then_some(PortError::NoCredential)
     }
 
-    pub(super) fn check_credential<H: ClusterMember>(&self, host: &H) -> Result<(), PortError> {
+    pub(super) fn check_credential<H: Host>(&self, host: &H) -> Result<(), PortError> {
         match self.missing_credential(host) {
             Some(error) => refuse(host, error, self.label().as_deref()),
             None => Ok(()),
@@ -143,7 +143,7 @@ impl PeerConnection {
     }
 
     /// The request's own token is a credential too.
-    pub fn check_enrolment<H: ClusterMember>(&self, host: &H, request: &CertificateRequest) -> Result<(), PortError> {
+    pub fn check_enrolment<H: Host>(&self, host: &H, request: &CertificateRequest) -> Result<(), PortError> {
         if self.lacks_key(host) && !is_token(host, &host.view(), &request.token) {
             return refuse(host, PortError::NoCredential, Some(&request.node));
         }
@@ -152,7 +152,7 @@ impl PeerConnection {
 }
 
 /// Refuses a caller that lacks a credential, or only remembers it.
-fn refuse<H: ClusterMember>(host: &H, error: PortError, caller: Option<&str>) -> Result<(), PortError> {
+fn refuse<H: Host>(host: &H, error: PortError, caller: Option<&str>) -> Result<(), PortError> {
     if !requires_credentials(host) {
         if let Some(name) = caller {
             host.state().unproved_callers.note(name, host.now());

@@ -36,7 +36,7 @@ use crate::authorize::AccessError;
 use crate::cache::views;
 use crate::dispatch::serve_forwarded;
 use crate::forward::{confirmed_view, promptness, status};
-use crate::host::{ClusterMember, Host};
+use crate::host::Host;
 use crate::monitors::leader;
 use crate::wan::rows;
 use bytes::Bytes;
@@ -291,7 +291,7 @@ pub enum PortError {
 }
 
 /// Decides whether a caller may use a path, before the body is read.
-pub fn admit<H: ClusterMember>(host: &H, connection: &PeerConnection, path: &str) -> Result<Endpoint, PortError> {
+pub fn admit<H: Host>(host: &H, connection: &PeerConnection, path: &str) -> Result<Endpoint, PortError> {
     let Some(&(_, endpoint)) = ENDPOINTS.iter().find(|(known, _)| *known == path) else {
         return Err(PortError::Path(path.to_owned()));
     };
@@ -345,7 +345,7 @@ pub fn admit<H: ClusterMember>(host: &H, connection: &PeerConnection, path: &str
 }
 
 /// Serves a request that [`admit`] has accepted, and encodes the response.
-pub async fn serve<H: ClusterMember>(
+pub async fn serve<H: Host>(
     host: &H,
     connection: &PeerConnection,
     request: Unary,

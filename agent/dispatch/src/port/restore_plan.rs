@@ -7,7 +7,7 @@ use super::PortError;
 use super::restore::{self, Origin};
 use crate::authorize::authorize_backup;
 use crate::forward::{self, CALL_TIMEOUT, confirmed_view, with_retries};
-use crate::host::{Attempt, ClusterMember, Operation};
+use crate::host::{Attempt, Host, Operation};
 use crate::servers::{self, Policy, Prefer, Traffic, Urgency, Verdict};
 use lictor_api::call::{Reply, RestoreOptions};
 use lictor_api::rpc::restore::{RestoreTarget, RestoreTargetRequest};
@@ -55,7 +55,7 @@ pub struct RestorePlan<'a> {
 
 impl<'a> RestorePlan<'a> {
     /// The error is the response to the client.
-    pub async fn new<H: ClusterMember>(
+    pub async fn new<H: Host>(
         host: &H,
         backup: &'a Store,
         origin: Origin,
@@ -97,7 +97,7 @@ impl<'a> RestorePlan<'a> {
     }
 
     /// Restores the backup, and returns what an operator should know about that.
-    pub async fn run<H: ClusterMember>(&self, host: &H, token: &str) -> Result<Vec<String>, Reply> {
+    pub async fn run<H: Host>(&self, host: &H, token: &str) -> Result<Vec<String>, Reply> {
         if self.is_whole() {
             return restore::restore(host, self.backup, &self.origin, token).await;
         }
@@ -127,7 +127,7 @@ impl<'a> RestorePlan<'a> {
 }
 
 /// Repeats a request while no server can serve it. The steps of a restore outlast an election, so its preparation must too.
-pub async fn until_served<H: ClusterMember, T, F: Future<Output = Result<T, RpcError>>>(
+pub async fn until_served<H: Host, T, F: Future<Output = Result<T, RpcError>>>(
     host: &H,
     request: impl Fn() -> F,
 ) -> Result<Result<T, RpcError>, Reply> {
@@ -142,7 +142,7 @@ pub async fn until_served<H: ClusterMember, T, F: Future<Output = Result<T, RpcE
     Ok(result.map_err(|reason| forward::refusal(host, reason))?.unwrap_or(Err(RpcError::Lost)))
 }
 
-async fn fetch_target<H: ClusterMember>(host: &H, token: &str) -> Result<RestoreTarget, RpcError> {
+async fn fetch_target<H: Host>(host: &H, token: &str) -> Result<RestoreTarget, RpcError> {
     if host.facts().config.server {
         return own_target(host, token).await.map_err(|error| match error {
             PortError::Unserved(reason) => reason.into(),
@@ -156,7 +156,7 @@ async fn fetch_target<H: ClusterMember>(host: &H, token: &str) -> Result<Restore
 }
 
 /// On a server.
-pub(super) async fn own_target<H: ClusterMember>(host: &H, token: &str) -> Result<RestoreTarget, PortError> {
+pub(super) async fn own_target<H: Host>(host: &H, token: &str) -> Result<RestoreTarget, PortError> {
     let view = confirmed_view(host, host.now() + CALL_TIMEOUT).await?;
     authorize_backup(host, &view, token)?;
 

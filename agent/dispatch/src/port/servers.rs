@@ -1,13 +1,13 @@
 //! The server's side of `tasks::servers`.
 
 use super::{PeerConnection, caught_up};
-use crate::host::ClusterMember;
+use crate::host::Host;
 use crate::servers::{self, gossip};
 use lictor_api::rpc::servers::{LiveServer, ServerList};
 use lictor_core::unserved::Unserved;
 use lictor_gossip::Lineage;
 
-pub(super) fn list<H: ClusterMember>(host: &H, caller: &PeerConnection) -> Result<ServerList, Unserved> {
+pub(super) fn list<H: Host>(host: &H, caller: &PeerConnection) -> Result<ServerList, Unserved> {
     Ok(ServerList {
         cluster: Lineage::of(host.cluster().ok_or(Unserved::NotCaughtUp)?),
         feature_level: caught_up(host.view())?.store.feature_level(),

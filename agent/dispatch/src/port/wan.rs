@@ -2,14 +2,14 @@
 
 use crate::dispatch::{self, keys};
 use crate::forward::confirmed_view;
-use crate::host::{ClusterMember, Host};
+use crate::host::Host;
 use crate::wan::{COPY_TIMEOUT, rows, shared};
 use lictor_api::call::Call;
 use lictor_api::rpc::wan::{Request, SHARED_INDEX};
 use lictor_api::rpc::{self, Answered, Forwarded, Message};
 
 /// Serves a server of the datacenter `from`.
-pub(super) async fn serve<H: ClusterMember>(host: &H, from: &str, request: Request) -> Message {
+pub(super) async fn serve<H: Host>(host: &H, from: &str, request: Request) -> Message {
     Message::from(match request {
         Request::Probe => rpc::encode(&host.view().leading),
         Request::Call { call, budget_ms, shared } => {

@@ -68,5 +68,5 @@ pub(crate) async fn completion<H: Host>(host: &H) -> Result<(), Unserved> {
     }
     let mut changes = host.state().is_reboot_pending.subscribe();
     let wait = async { changes.wait_for(|is_pending| !is_pending).await.is_ok() };
-    with_timeout(host, host.hold(), wait).await.map(drop).ok_or(Unserved::NoLeader)
+    with_timeout(host, host.facts().config.rpc_hold_timeout, wait).await.map(drop).ok_or(Unserved::NoLeader)
 }

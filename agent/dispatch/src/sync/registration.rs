@@ -7,7 +7,7 @@
 use crate::cache::state::{Position, Relation};
 use crate::cache::views;
 use crate::forward;
-use crate::host::{ClusterMember, Host, unless};
+use crate::host::{Host, unless};
 use crate::servers::state::{Heartbeat, READ_TIMEOUT};
 use crate::servers::{self, Link, Policy, Urgency, Verdict};
 use crate::tasks::dependencies::Dependencies;
@@ -29,7 +29,7 @@ const FIRST_SYNC_TIME: Duration = Duration::from_secs(2);
 /// Maximum number of failed servers that one poll tries.
 const FAILED_MAX: usize = 7;
 
-pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
+pub async fn run<H: Host>(host: &H, dependencies: &Dependencies) {
     let state = host.state();
     // While gossip lists the servers as failed, only a poll finds those that respond.
     let is_alive = |server| servers::table(host).agrees_with_gossip(server);
@@ -93,7 +93,7 @@ fn last_change<H: Host>(host: &H) -> Option<Index> {
 }
 
 /// This node's registration, from a server that is in contact with a leader.
-async fn poll<H: ClusterMember>(host: &H, position: &Position) -> Option<Registration> {
+async fn poll<H: Host>(host: &H, position: &Position) -> Option<Registration> {
     let set_responding = |servers| servers::table(host).set_responding(servers);
     if forward::follows_log(host) {
         set_responding(Vec::new());

@@ -1,6 +1,6 @@
 //! Keeps an agent joined: whenever it lacks its servers, it tries the configured addresses again.
 
-use crate::host::{ClusterMember, Host, perform, sleep, unless, with_timeout};
+use crate::host::{Host, perform, sleep, unless, with_timeout};
 use crate::servers;
 use futures_util::future::join;
 use lictor_base::backoff::Backoff;
@@ -116,11 +116,7 @@ fn log_success(pool: &str, count: usize, names: &[String]) {
 
 /// Keeps the agent in its cluster. `remembered`: the members of its last run. `ready` is called when an address has
 /// responded. Returns why the agent must stop, if `retry_max` ends it.
-pub async fn run<H: ClusterMember>(
-    host: &H,
-    remembered: Vec<SocketAddr>,
-    ready: impl FnOnce() + Send + Sync,
-) -> String {
+pub async fn run<H: Host>(host: &H, remembered: Vec<SocketAddr>, ready: impl FnOnce() + Send + Sync) -> String {
     host.state().mark_start(host.now());
     let config = &host.facts().config.join;
     let names = config.names();
@@ -152,7 +148,7 @@ struct Lan<'a, H, F> {
     has_joined: bool,
 }
 
-impl<H: ClusterMember, F: FnOnce()> Lan<'_, H, F> {
+impl<H: Host, F: FnOnce()> Lan<'_, H, F> {
     fn report_ready(&mut self) {
         if let Some(ready) = self.ready.take() {
             ready();
@@ -227,7 +223,7 @@ impl<H: ClusterMember, F: FnOnce()> Lan<'_, H, F> {
     }
 }
 
-impl<H: ClusterMember, F: FnOnce() + Send + Sync> Pool for Lan<'_, H, F> {
+impl<H: Host, F: FnOnce() + Send + Sync> Pool for Lan<'_, H, F> {
     const PREFIX: &'static str = "";
 
     fn needs_attempt(&self) -> bool {

@@ -3,7 +3,7 @@
 use super::enrol::{ServerFailures, first_response};
 use super::{LOG, join};
 use crate::forward::{self, CALL_TIMEOUT};
-use crate::host::{ClusterMember, sleep, with_timeout};
+use crate::host::{Host, sleep, with_timeout};
 use crate::servers::{self, gossip};
 use lictor_api::call::AgentAction;
 use lictor_api::rpc::Failed;
@@ -41,7 +41,7 @@ pub(super) const fn applies_to(config: &Resolved) -> bool {
     if config.server { config.tls.server_name.is_some() } else { config.auto_config.introduction.is_some() }
 }
 
-pub async fn run<H: ClusterMember>(host: &H, client: &impl RefreshClient) {
+pub async fn run<H: Host>(host: &H, client: &impl RefreshClient) {
     let mut backoff = BACKOFF;
     let mut due = host.now();
     loop {
@@ -64,7 +64,7 @@ pub async fn run<H: ClusterMember>(host: &H, client: &impl RefreshClient) {
     }
 }
 
-async fn attempt<H: ClusterMember>(host: &H, client: &impl RefreshClient) -> Result<(), ServerFailures> {
+async fn attempt<H: Host>(host: &H, client: &impl RefreshClient) -> Result<(), ServerFailures> {
     let config = &host.facts().config;
     // An agent without a key is being moved to or from encryption by its operator.
     let has_key = config.encrypt.is_some();
@@ -85,7 +85,7 @@ async fn attempt<H: ClusterMember>(host: &H, client: &impl RefreshClient) -> Res
 }
 
 /// The servers in gossip, and then all that the agent has heard of. The former may have missed the same rotation.
-async fn candidates<H: ClusterMember>(host: &H, client: &impl RefreshClient) -> Vec<SocketAddr> {
+async fn candidates<H: Host>(host: &H, client: &impl RefreshClient) -> Vec<SocketAddr> {
     let port = host.facts().config.ports.server;
     let mut servers = client.configured_servers().await;
     servers.extend(host.view().servers.iter().filter_map(|server| server.address.parse::<SocketAddr>().ok()));

@@ -2,7 +2,7 @@
 
 use crate::authorize;
 use crate::forward::confirmed_view;
-use crate::host::{ClusterMember, Host};
+use crate::host::Host;
 use lictor_api::ca::provider::{self, ProviderError};
 use lictor_api::ca::rotation;
 use lictor_api::http::wan::primary;
@@ -34,7 +34,7 @@ async fn authorized_view<H: Host>(host: &H, token: &str) -> Result<Arc<View>, Wa
     Ok(view)
 }
 
-pub(crate) async fn update<H: ClusterMember>(
+pub(crate) async fn update<H: Host>(
     host: &H,
     known: Option<SharedVersion>,
     token: &str,
@@ -63,7 +63,7 @@ pub(crate) async fn update<H: ClusterMember>(
 }
 
 /// Signs the key of this secondary.
-pub(crate) async fn intermediate<H: ClusterMember>(
+pub(crate) async fn intermediate<H: Host>(
     host: &H,
     datacenter: &str,
     key: &[u8],

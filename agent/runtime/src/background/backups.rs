@@ -8,7 +8,7 @@ use lictor_base::sync::lock;
 use lictor_catalog::Index;
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_core::archive;
-use lictor_dispatch::host::Host as _;
+use lictor_dispatch::host::{Clock as _, Host as _, Machine as _, StateMachine as _};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::sleep;

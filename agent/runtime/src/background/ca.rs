@@ -8,7 +8,7 @@ use lictor_api::ca::authority::FIRST_SERIAL;
 use lictor_api::ca::rotation;
 use lictor_catalog::model::Signing;
 use lictor_config::signing::CaSettings;
-use lictor_dispatch::host::Host as _;
+use lictor_dispatch::host::Machine as _;
 use lictor_dispatch::tasks;
 use std::sync::Arc;
 use uuid::Uuid;

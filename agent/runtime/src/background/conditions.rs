@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use lictor_api::conditions::{Conditions, Source};
 use lictor_base::backoff::stretch;
 use lictor_catalog::model::{Condition, ConditionKind};
-use lictor_dispatch::host::Host as _;
+use lictor_dispatch::host::{Machine as _, StateMachine as _};
 use lictor_dispatch::{servers, tasks};
 use serde::{Deserialize, Serialize};
 use std::path::Path;

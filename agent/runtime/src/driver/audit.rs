@@ -8,7 +8,7 @@ use lictor_api::http::acl::{MISSING_RULE, is_unknown_token};
 use lictor_api::http::route::{Permission, ServedBy};
 use lictor_api::http::routes::{self, Found};
 use lictor_dispatch::authorize;
-use lictor_dispatch::host::Host as _;
+use lictor_dispatch::host::{Clock as _, Host as _, StateMachine as _};
 
 /// Written when it is dropped.
 pub(crate) struct AuditRecord<'a> {

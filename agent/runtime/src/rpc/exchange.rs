@@ -22,7 +22,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 impl Client {
-    /// See [`Host::exchange`](lictor_dispatch::host::Host::exchange).
+    /// See [`Transport::exchange`](lictor_dispatch::host::Transport::exchange).
     pub(crate) async fn exchange(self: &Arc<Self>, request: RpcRequest) -> Result<RpcResponse, RpcError> {
         // Held until the response is complete: its references count the requests on the connection.
         let pooled = self.pool.get(request.to);

@@ -108,7 +108,7 @@ impl ConnectionPool {
         lock(&self.0).remove(&key);
     }
 
-    /// See [`Host::promote_spare`](lictor_dispatch::host::Host::promote_spare).
+    /// See [`Transport::promote_spare`](lictor_dispatch::host::Transport::promote_spare).
     pub(super) fn promote_spare(&self, server: SocketAddr) {
         let mut pool = lock(&self.0);
         let Some(spare) = pool.remove(&ConnectionKey { server, kind: ConnectionKind::Spare }) else { return };

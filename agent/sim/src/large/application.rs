@@ -9,7 +9,7 @@ use lictor_base::cursor::Cursor;
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_dispatch::dispatch::serve;
-use lictor_dispatch::host::{Host as _, sleep};
+use lictor_dispatch::host::{Clock as _, Machine as _, sleep};
 use serde_json::Value;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

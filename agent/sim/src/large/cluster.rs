@@ -5,7 +5,7 @@ use crate::{Endpoint, MS, SECOND, Setup, World, dns};
 use lictor_api::call::Method;
 use lictor_consensus as consensus;
 use lictor_consensus::Algorithm;
-use lictor_dispatch::host::Host as _;
+use lictor_dispatch::host::Clock as _;
 use serde_json::json;
 use std::time::Duration;
 

@@ -11,7 +11,7 @@ use lictor_api::rpc::SettingsRequest;
 use lictor_catalog::enrolment::Invitee;
 use lictor_catalog::{Index, Store};
 use lictor_consensus::Algorithm;
-use lictor_dispatch::host::Host as _;
+use lictor_dispatch::host::{Clock as _, StateMachine as _};
 use lictor_dispatch::port::{enrol, restore};
 use lictor_gossip::{Key, KeyringOperation, MemberStatus};
 use serde_json::{Value, json};

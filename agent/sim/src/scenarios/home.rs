@@ -5,7 +5,7 @@ use crate::{MS, SECOND, Setup, World};
 use lictor_api::call::Method;
 use lictor_catalog::Status;
 use lictor_consensus::Algorithm;
-use lictor_dispatch::host::Host as _;
+use lictor_dispatch::host::{Clock as _, Host as _, Transport as _};
 use std::ops::Range;
 
 const CLIENTS: Range<usize> = 3..15;

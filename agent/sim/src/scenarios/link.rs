@@ -11,7 +11,7 @@ use lictor_base::sync::lock;
 use lictor_consensus::Algorithm;
 use lictor_core::unserved::Unserved;
 use lictor_dispatch::authorize;
-use lictor_dispatch::host::Host as _;
+use lictor_dispatch::host::{Host as _, StateMachine as _, Transport as _};
 use serde_json::Value;
 use std::ops::Range;
 use std::time::Duration;

@@ -8,7 +8,7 @@ use hickory_proto::rr::{Name, RecordType};
 use lictor_api::call::Method;
 use lictor_catalog::Status;
 use lictor_consensus::Algorithm;
-use lictor_dispatch::host::Host as _;
+use lictor_dispatch::host::{Clock as _, Host as _};
 use serde_json::json;
 
 impl World {

@@ -8,7 +8,7 @@ use lictor_base::sync::lock;
 use lictor_catalog::Scope;
 use lictor_consensus::Algorithm;
 use lictor_dispatch::cache::dns::DnsLookup;
-use lictor_dispatch::host::Host as _;
+use lictor_dispatch::host::{Clock as _, Host as _};
 use lictor_dispatch::{dispatch, port};
 use lictor_gossip::MemberStatus;
 use serde_json::{Value, json};

@@ -8,7 +8,7 @@ use lictor_api::call::{AgentAction, Method};
 use lictor_catalog::Command;
 use lictor_catalog::command::FEATURE_LEVEL;
 use lictor_consensus::Algorithm;
-use lictor_dispatch::host::Host as _;
+use lictor_dispatch::host::{Clock as _, StateMachine as _};
 use serde_json::{Value, json};
 use std::time::Duration;
 

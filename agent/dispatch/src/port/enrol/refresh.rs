@@ -2,7 +2,7 @@
 
 use super::{EnrolmentError, tokens};
 use crate::forward::{CALL_TIMEOUT, confirmed_view};
-use crate::host::ClusterMember;
+use crate::host::Host;
 use crate::servers::gossip;
 use lictor_api::acl::digest;
 use lictor_api::rpc::refresh::{RefreshRequest, RefreshResponse};
@@ -12,7 +12,7 @@ use lictor_gossip::Lineage;
 
 /// `is_server`: the handshake has verified a certificate with the servers' name. `Peer::Server` is not enough, since
 /// without `verify_incoming` that is anyone.
-pub async fn serve<H: ClusterMember>(
+pub async fn serve<H: Host>(
     host: &H,
     request: &RefreshRequest,
     is_server: bool,
@@ -34,7 +34,7 @@ pub async fn serve<H: ClusterMember>(
 }
 
 /// Returns whether the caller also gets the gossip keys.
-fn authorize<H: ClusterMember>(
+fn authorize<H: Host>(
     host: &H,
     store: &Store,
     request: &RefreshRequest,

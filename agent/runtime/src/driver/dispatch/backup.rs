@@ -16,7 +16,7 @@ use lictor_core::archive;
 use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
 use lictor_dispatch::forward::{self, CALL_TIMEOUT, Target, budget_ms, consistent_view, deadline, with_retries};
-use lictor_dispatch::host::{Attempt, Host as _, Operation};
+use lictor_dispatch::host::{Attempt, Host as _, Operation, StateMachine as _};
 use lictor_dispatch::servers::{self, Policy, Prefer, Traffic, Urgency, Verdict};
 use lictor_dispatch::{authorize, wan};
 use std::net::SocketAddr;

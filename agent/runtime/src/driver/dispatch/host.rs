@@ -11,7 +11,7 @@ use crate::storage::datadir;
 use crate::telemetry::meter::Metric;
 use lictor_api::acl::{ANYONE, TokenResolver};
 use lictor_api::ca::{authority, ingress, intermediate};
-use lictor_api::call::{AgentAction, Call, Certify, LeafRead, Read, Reply, Subject, Survey};
+use lictor_api::call::{AgentAction, Call, Certify, Read, Reply, Subject, Survey};
 use lictor_api::http::{self, Context, autopilot, wire};
 use lictor_api::hub::{Found, Unheard};
 use lictor_api::rpc::request::Request as _;
@@ -26,21 +26,13 @@ use lictor_core::effect::{Answer, WriteError};
 use lictor_core::unserved::Unserved;
 use lictor_core::view::{LocalView, View};
 use lictor_dispatch::cache::subscription::Subscriber;
-use lictor_dispatch::dispatch::leaves::{self, KeyGenerator};
-use lictor_dispatch::host::{Attempt, ClusterMember, Host, Operation};
+use lictor_dispatch::host::{Attempt, Clock, Host, Machine, Operation, StateMachine, Transport};
 use lictor_dispatch::servers::state::Timing;
 use lictor_dispatch::state::State;
 use std::net::{IpAddr, SocketAddr};
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
-
-impl ClusterMember for Dispatcher {
-    fn cluster(&self) -> Option<Uuid> {
-        self.client.cluster()
-    }
-}
 
 impl Subscriber for Dispatcher {
     type Stream = subscription::Stream;
@@ -50,67 +42,17 @@ impl Subscriber for Dispatcher {
     }
 }
 
-impl KeyGenerator for Dispatcher {
-    fn generate_key(&self) -> Result<authority::Key, impl std::fmt::Display> {
-        authority::generate()
-    }
-}
-
 impl Host for Dispatcher {
     fn facts(&self) -> &Facts {
         &self.handle.facts
     }
 
-    fn source_address(&self, destination: IpAddr) -> Option<IpAddr> {
-        // Any port will do.
-        dial::routed_source((destination, 1).into())
-    }
-
-    fn view(&self) -> Arc<View> {
-        self.handle.view.load_full()
-    }
-
-    fn local(&self) -> Arc<LocalView> {
-        self.handle.local.load_full()
-    }
-
-    fn now(&self) -> Instant {
-        clock::now()
-    }
-
-    fn unix_ms(&self) -> u64 {
-        clock::unix_ms()
+    fn state(&self) -> &State {
+        &self.state
     }
 
     fn resolver(&self) -> &TokenResolver {
         &self.speakers
-    }
-
-    fn secret(&self) -> Uuid {
-        // It worked when the agent started, and does not begin to fail later.
-        datadir::random_uuid().expect("the system gives randomness")
-    }
-
-    fn reset_file(&self, last: Index) -> Option<Index> {
-        let path = self.handle.facts.config.data_dir.as_ref()?.join("acl-bootstrap-reset");
-        // A small file, which is rarely there.
-        tokio::task::block_in_place(|| {
-            let index = std::fs::read_to_string(&path).ok()?.trim().parse().ok().map(Index)?;
-            if index == last
-                && let Err(error) = std::fs::remove_file(&path)
-            {
-                tracing::error!("{} cannot be removed, and allows another bootstrap token: {error}", path.display());
-            }
-            Some(index)
-        })
-    }
-
-    fn rng(&self) -> Rng {
-        lock(&self.rng).split()
-    }
-
-    fn hold(&self) -> Duration {
-        self.hold
     }
 
     fn over_rate(&self, operation: Operation) -> Option<Reply> {
@@ -120,6 +62,16 @@ impl Host for Dispatcher {
             throttled!(debug, "a call is over {limit}, which is not enforced");
         }
         refusal
+    }
+}
+
+impl Clock for Dispatcher {
+    fn now(&self) -> Instant {
+        clock::now()
+    }
+
+    fn unix_ms(&self) -> u64 {
+        clock::unix_ms()
     }
 
     fn leadership(&self) -> u64 {
@@ -139,6 +91,20 @@ impl Host for Dispatcher {
 
     async fn yield_now(&self) {
         task::yield_to_all().await;
+    }
+}
+
+impl StateMachine for Dispatcher {
+    fn view(&self) -> Arc<View> {
+        self.handle.view.load_full()
+    }
+
+    fn local(&self) -> Arc<LocalView> {
+        self.handle.local.load_full()
+    }
+
+    fn cluster(&self) -> Option<Uuid> {
+        self.client.cluster()
     }
 
     async fn write(&self, command: Command, deadline: Instant) -> Result<Outcome, WriteError> {
@@ -196,27 +162,66 @@ impl Host for Dispatcher {
         }
         Ok(found)
     }
+}
 
-    fn certify(&self, request: &Certify, view: &View) -> Attempt<Reply> {
-        let Some(root) = view.store.signer() else {
-            return Attempt::Unserved(Unserved::NotCaughtUp);
-        };
-        let Certify { service, key } = request;
-        let now = clock::unix_ms() / 1000;
-        let config = &self.handle.facts.config;
-        let root = intermediate::limited(root, &view.store, now);
-        let names = ingress::dns_names(&view.store, config, service);
-        let signed = authority::certify(&root, &config.datacenter, service, &names, key, now);
-        let reply = match signed {
-            Ok(certificate) => http::connect::signed_with(
-                &certificate,
-                &view.store.signer_chain(),
-                view.applied,
-                root.signing.leaf_life,
-            ),
-            Err(error) => Reply::text(500, format!("no certificate can be signed for {service:?}: {error}")),
-        };
-        Attempt::Done(reply)
+impl Transport for Dispatcher {
+    async fn exchange(&self, request: RpcRequest) -> Result<RpcResponse, RpcError> {
+        let is_forwarded = matches!(request.path, "/call" | lictor_api::rpc::SUBMIT);
+        let is_counted = is_forwarded || request.path == TokenLookup::PATH;
+        // A stop waits for these.
+        let _in_flight =
+            (is_forwarded && request.to.kind != ConnectionKind::Blocking).then(|| self.handle.in_flight.subscribe());
+        let result = self.client.exchange(request).await;
+        if is_counted && !matches!(result, Err(RpcError::Unsupported { .. } | RpcError::NotShareable)) {
+            let _ = self.count_rpc(result.as_ref().and_then(|response| response.body.as_ref()));
+        }
+        result
+    }
+
+    fn connections(&self) -> Vec<ConnectionKey> {
+        self.client.connections()
+    }
+
+    fn close_idle(&self, timing: Timing) {
+        self.client.close_idle(timing);
+    }
+
+    fn close(&self, key: ConnectionKey) {
+        self.client.close(key);
+    }
+
+    fn promote_spare(&self, server: SocketAddr) {
+        self.client.promote_spare(server);
+    }
+
+    fn source_address(&self, destination: IpAddr) -> Option<IpAddr> {
+        // Any port will do.
+        dial::routed_source((destination, 1).into())
+    }
+}
+
+impl Machine for Dispatcher {
+    fn secret(&self) -> Uuid {
+        // It worked when the agent started, and does not begin to fail later.
+        datadir::random_uuid().expect("the system gives randomness")
+    }
+
+    fn rng(&self) -> Rng {
+        lock(&self.rng).split()
+    }
+
+    fn reset_file(&self, last: Index) -> Option<Index> {
+        let path = self.handle.facts.config.data_dir.as_ref()?.join("acl-bootstrap-reset");
+        // A small file, which is rarely there.
+        tokio::task::block_in_place(|| {
+            let index = std::fs::read_to_string(&path).ok()?.trim().parse().ok().map(Index)?;
+            if index == last
+                && let Err(error) = std::fs::remove_file(&path)
+            {
+                tracing::error!("{} cannot be removed, and allows another bootstrap token: {error}", path.display());
+            }
+            Some(index)
+        })
     }
 
     async fn survey(&self, survey: Survey, call: &Call, view: &View) -> Reply {
@@ -254,40 +259,29 @@ impl Host for Dispatcher {
         }
     }
 
-    fn leaf<'a>(&'a self, read: &'a LeafRead) -> Pin<Box<dyn Future<Output = Reply> + Send + 'a>> {
-        Box::pin(leaves::read(self, &self.state, read))
+    fn generate_key(&self) -> Result<authority::Key, impl std::fmt::Display> {
+        authority::generate()
     }
 
-    fn state(&self) -> &State {
-        &self.state
-    }
-
-    async fn exchange(&self, request: RpcRequest) -> Result<RpcResponse, RpcError> {
-        let is_forwarded = matches!(request.path, "/call" | lictor_api::rpc::SUBMIT);
-        let is_counted = is_forwarded || request.path == TokenLookup::PATH;
-        // A stop waits for these.
-        let _in_flight =
-            (is_forwarded && request.to.kind != ConnectionKind::Blocking).then(|| self.handle.in_flight.subscribe());
-        let result = self.client.exchange(request).await;
-        if is_counted && !matches!(result, Err(RpcError::Unsupported { .. } | RpcError::NotShareable)) {
-            let _ = self.count_rpc(result.as_ref().and_then(|response| response.body.as_ref()));
-        }
-        result
-    }
-
-    fn connections(&self) -> Vec<ConnectionKey> {
-        self.client.connections()
-    }
-
-    fn close_idle(&self, timing: Timing) {
-        self.client.close_idle(timing);
-    }
-
-    fn close(&self, key: ConnectionKey) {
-        self.client.close(key);
-    }
-
-    fn promote_spare(&self, server: SocketAddr) {
-        self.client.promote_spare(server);
+    fn certify(&self, request: &Certify, view: &View) -> Attempt<Reply> {
+        let Some(root) = view.store.signer() else {
+            return Attempt::Unserved(Unserved::NotCaughtUp);
+        };
+        let Certify { service, key } = request;
+        let now = clock::unix_ms() / 1000;
+        let config = &self.handle.facts.config;
+        let root = intermediate::limited(root, &view.store, now);
+        let names = ingress::dns_names(&view.store, config, service);
+        let signed = authority::certify(&root, &config.datacenter, service, &names, key, now);
+        let reply = match signed {
+            Ok(certificate) => http::connect::signed_with(
+                &certificate,
+                &view.store.signer_chain(),
+                view.applied,
+                root.signing.leaf_life,
+            ),
+            Err(error) => Reply::text(500, format!("no certificate can be signed for {service:?}: {error}")),
+        };
+        Attempt::Done(reply)
     }
 }

@@ -37,7 +37,7 @@ use lictor_core::effect::Answer;
 use lictor_core::order::Reloaded;
 use lictor_core::view::View;
 use lictor_dispatch::cache::state::ClientCache;
-use lictor_dispatch::host::Host;
+use lictor_dispatch::host::StateMachine as _;
 use lictor_dispatch::state::State;
 use lictor_dispatch::tasks::dependencies::Dependencies;
 use lictor_dispatch::{authorize, dispatch};
@@ -68,8 +68,6 @@ pub struct Dispatcher {
     /// Asks the process to read its configuration again.
     reloads: mpsc::Sender<oneshot::Sender<Reloaded>>,
     backups: Arc<Semaphore>,
-    /// `rpc_hold_timeout`: how long a request waits for a leader.
-    hold: Duration,
     /// `dns_config.srv_default_port`, as it was last loaded.
     pub(crate) srv_default_port: AtomicBool,
     recent: Recent,
@@ -120,7 +118,6 @@ impl Dispatcher {
         Self {
             quota: AnonymousQuota::new(&config.acl),
             rates: RateLimiter::new(config.limits.rates, config.server),
-            hold: config.rpc_hold_timeout,
             srv_default_port: AtomicBool::new(config.dns_config.srv_default_port),
             followed: state.cache().clone(),
             tokens: tokens.map(Mutex::new),

@@ -17,7 +17,7 @@ use lictor_base::sync::lock;
 use lictor_catalog::Authorizer as _;
 use lictor_catalog::model::{Condition, ConditionKind, Secret};
 use lictor_dispatch::authorize;
-use lictor_dispatch::host::Host as _;
+use lictor_dispatch::host::StateMachine as _;
 use lictor_dns::{Settings, Target};
 use lictor_mesh::{Data, Resource};
 use lictor_xds::discovery::{Endpoints, Session};

@@ -17,7 +17,7 @@ use lictor_catalog::acl::{Access, Resource};
 use lictor_catalog::mesh::Proxy;
 use lictor_catalog::model::{Condition, ConditionKind, Secret};
 use lictor_dispatch::authorize;
-use lictor_dispatch::host::Host as _;
+use lictor_dispatch::host::StateMachine as _;
 use lictor_mesh::{Role, Snapshot, SnapshotError, Source};
 use lictor_xds::{Decoder, Request, RequestError, Resources, Session};
 use std::collections::BTreeSet;

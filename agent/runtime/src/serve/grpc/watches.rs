@@ -10,7 +10,7 @@ use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_catalog::model::Secret;
 use lictor_client::{Agent, ClientError, Request, Response};
-use lictor_dispatch::host::Host as _;
+use lictor_dispatch::host::Clock as _;
 use lictor_mesh::{Data, Resource};
 use std::collections::HashMap;
 use std::pin::pin;

@@ -15,7 +15,7 @@ use lictor_api::call::{Call, Reply};
 use lictor_base::backoff::Backoff;
 use lictor_base::sync::lock;
 use lictor_dispatch::forward::retry_delay;
-use lictor_dispatch::host::Host as _;
+use lictor_dispatch::host::Machine as _;
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
