@@ -31,7 +31,7 @@ mod upstream;
 
 pub use definition::{ConnectOptions, Definition, DefinitionError, ServiceOptions};
 pub use error::Error;
-pub use options::{Options, Timer, TimerError};
+pub use options::{Timer, TimerError, Timers};
 pub use settings::{MeshProxy, Protocol, Settings, UpstreamError, UpstreamSpec};
 
 use futures_util::future::{join, join_all, join5};
@@ -64,13 +64,15 @@ impl Sidecar {
     ///
     /// # Errors
     /// When the program cannot be run or would bypass the mesh, or a port is in use.
-    pub fn new(settings: Settings, options: Options) -> Result<Self, Error> {
-        if let Some(name) = options.dns_name() {
+    pub fn new(settings: Settings) -> Result<Self, Error> {
+        if let Some(name) = settings.dns_name() {
             return Err(Error::DnsName(name.clone()));
         }
+
         lictor_runtime::os::signals::survive_harmless_unless_ignored().map_err(Error::system("handle signals"))?;
         let program = Program::find(&settings, OpenFiles::raise())?;
-        let proxy = Proxy::bind(&settings, options, &|name| std::env::var(name).ok())?;
+        let proxy = Proxy::bind(&settings, &|name| std::env::var(name).ok())?;
+
         if program.is_some()
             && settings.mesh.is_some()
             && let Some(variable) = proxy.environment.bypass
@@ -78,7 +80,7 @@ impl Sidecar {
             return Err(Error::MeshBypass(variable));
         }
         if let (Some(_), Some(service)) = (&program, &settings.service) {
-            startup::check_port(service, &settings, &proxy.options)?;
+            startup::check_port(service, &settings)?;
         }
         Ok(Self { settings, program, proxy })
     }
@@ -90,7 +92,7 @@ impl Sidecar {
     /// When the agent refuses the token or the service, the program cannot be started, or `agent_exit` has resolved.
     pub async fn run<A: Agent>(&self, agent: &A, agent_exit: impl Future<Output = String>) -> Result<u8, Error> {
         let agent_exit = pin!(agent_exit);
-        let mut events = Events::new(agent_exit, self.proxy.options.stop_signal)?;
+        let mut events = Events::new(agent_exit, self.settings.stop_signal)?;
         let settings = &self.settings;
         let status = Cell::new(ProxyStatus { is_reachable: settings.mesh.is_none(), port: None });
         let mut registration = settings.service.as_ref().map(|service| Registration::new(agent, service, &status));

@@ -16,9 +16,9 @@ use std::sync::Arc;
 pub(crate) async fn maintain(agent: &impl Agent, settings: &Settings, proxy: &Proxy, names: &Names) {
     let follow = |name: Name| {
         let spec = name.spec(names.listen);
-        let mut options = proxy.options.of(&spec, settings);
+        let mut options = settings.options_for(&spec);
         if let Some(Port::Any(_)) = name.port {
-            options = UpstreamOptions { connect_timeout: options.connect_timeout, ..proxy.options.passthrough() };
+            options = UpstreamOptions { connect_timeout: options.connect_timeout, ..settings.passthrough_options() };
         }
         let mut upstream = Upstream::new(spec, options, Arc::clone(&proxy.connections))
             .with_name(Some(name.clone()))

@@ -1,6 +1,8 @@
 //! The settings of a sidecar.
 
 use crate::definition::Definition;
+use crate::options::Timers;
+use lictor_runtime::os::signals::Signal;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroUsize;
@@ -8,7 +10,7 @@ use std::time::Duration;
 
 /// What a sidecar does: the program that it runs, the service that it registers, and the upstreams that it proxies.
 /// Each of the three is optional.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Settings {
     /// The program and its arguments; empty if it is started elsewhere.
     pub command: Vec<String>,
@@ -18,7 +20,12 @@ pub struct Settings {
     pub drain: Duration,
     /// Time between signalling the program and killing it.
     pub grace: Duration,
+    /// What the program gets after the drain, instead of the signal that began it.
+    pub stop_signal: Option<Signal>,
     pub upstreams: Vec<UpstreamSpec>,
+    /// The upstreams that should have an instance before the program starts.
+    pub awaited: Vec<String>,
+    pub wait_timeout: Duration,
     /// With this, the proxy's configuration names the upstreams; `upstreams` only says which of them carry HTTP.
     pub mesh: Option<MeshProxy>,
     /// Instances in this zone are preferred. If `None`, the agent is asked.
@@ -27,7 +34,17 @@ pub struct Settings {
     pub slow_start: Duration,
     /// Maximum time to the header of a response; zero for no limit.
     pub response_timeout: Duration,
-    pub threads: NonZeroUsize,
+    pub timers: Timers,
+    pub logs_access: bool,
+    pub adds_forwarded_for: bool,
+    /// The address of an HTTP proxy that balances the requests for `NAME.service.DOMAIN`.
+    pub http_proxy: Option<SocketAddr>,
+    /// The agents' domain, and their alternative one if they have one.
+    pub domains: Vec<String>,
+    /// Whether requests that were forwarded for visitors reach all that other requests to the HTTP proxy do.
+    pub allows_forwarded: bool,
+    /// One if it is not set.
+    pub threads: Option<NonZeroUsize>,
     pub metrics: Option<SocketAddr>,
     /// The agent starts together with the sidecar, so the program's start waits for it.
     pub embedded_agent: bool,

@@ -3,7 +3,6 @@
 use crate::definition::Definition;
 use crate::discovery;
 use crate::error::Error;
-use crate::options::Options;
 use crate::proxy::Proxy;
 use crate::registration::Registration;
 use crate::settings::Settings;
@@ -24,13 +23,13 @@ const REMOTE_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// If another process has the service's port, the health check would pass although the program cannot serve.
-pub(crate) fn check_port(service: &Definition, settings: &Settings, options: &Options) -> Result<(), Error> {
+pub(crate) fn check_port(service: &Definition, settings: &Settings) -> Result<(), Error> {
     if service.port == 0 {
         return Ok(());
     }
     let ip = service.address.trim_matches(['[', ']']).parse().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
     let mut own =
-        settings.upstreams.iter().map(|upstream| upstream.listen).chain(settings.metrics).chain(options.http_proxy);
+        settings.upstreams.iter().map(|upstream| upstream.listen).chain(settings.metrics).chain(settings.http_proxy);
     if own.any(|listen| listen.port() == service.port && (listen.ip() == ip || listen.ip().is_unspecified())) {
         return Err(Error::ServicePortGivenTwice(service.port));
     }

@@ -2,7 +2,6 @@
 
 use crate::environment::Environment;
 use crate::error::Error;
-use crate::options::Options;
 use crate::os::program::{Child, Program};
 use crate::proxy::{Proxy, Registry};
 use crate::registration::Phase;
@@ -124,7 +123,7 @@ impl Supervisor<'_, '_> {
     pub(crate) async fn run(&mut self, program: Option<&Program>) -> Result<u8, Error> {
         tokio::select! {
             biased;
-            () = wait_for_upstreams(&self.proxy.options, &self.proxy.registry, self.phase) => {}
+            () = wait_for_upstreams(self.settings, &self.proxy.registry, self.phase) => {}
             code = self.events.stop_before_start(self.settings) => return Ok(code),
         }
         match program {
@@ -195,12 +194,12 @@ impl Supervisor<'_, '_> {
                 signal = self.events.next() => match (shutdown, signal) {
                     (Shutdown::NotRequested, SIGTERM | SIGINT) => {
                         timer.set(sleep(self.begin_drain()));
-                        shutdown = Shutdown::Draining(self.proxy.options.stop_signal.unwrap_or(signal));
+                        shutdown = Shutdown::Draining(self.settings.stop_signal.unwrap_or(signal));
                     }
                     (Shutdown::Draining(_), SIGINT) => timer.set(sleep(Duration::ZERO)),
                     // Some tools signal both a process and its group.
                     (Shutdown::Draining(_), SIGTERM) | (_, Signal::SIGTSTP) => {}
-                    (_, SIGTERM) => child.signal(self.proxy.options.stop_signal.unwrap_or(signal)),
+                    (_, SIGTERM) => child.signal(self.settings.stop_signal.unwrap_or(signal)),
                     _ => {
                         has_quit |= signal == SIGQUIT;
                         child.signal(signal);
@@ -278,9 +277,9 @@ impl Supervisor<'_, '_> {
     }
 }
 
-async fn wait_for_upstreams(options: &Options, upstreams: &Registry, phase: &watch::Sender<Phase>) {
-    let deadline = clock::now() + options.wait_timeout;
-    for name in &options.awaited {
+async fn wait_for_upstreams(settings: &Settings, upstreams: &Registry, phase: &watch::Sender<Phase>) {
+    let deadline = clock::now() + settings.wait_timeout;
+    for name in &settings.awaited {
         let mut found = pin!(async {
             while !upstreams.has_instance(name).await {
                 sleep(UPSTREAM_POLL_INTERVAL).await;
@@ -296,7 +295,7 @@ async fn wait_for_upstreams(options: &Options, upstreams: &Registry, phase: &wat
         if timeout(remaining, found).await.is_err() {
             tracing::warn!(
                 "{name:?} has no instance after -wait-timeout={}; starting without it",
-                format_duration(options.wait_timeout)
+                format_duration(settings.wait_timeout)
             );
         }
     }

@@ -70,7 +70,7 @@ impl<'a> Targets<'a> {
                 service: target.spec.service.clone(),
             })
         });
-        let options = UpstreamOptions { keep_alive: target.keep_alive, ..proxy.options.of(&target.spec, settings) };
+        let options = UpstreamOptions { keep_alive: target.keep_alive, ..settings.options_for(&target.spec) };
         let upstream = Upstream::new(target.spec.clone(), options, Arc::clone(&proxy.connections));
         upstream.set_zone(proxy.zone());
         upstream.with_connector(target.connect_timeout, tls).with_limit(target.active_max).with_name(self.name.clone())

@@ -50,7 +50,6 @@ pub(crate) use tls::{Credentials, Identity, Parameters, Peer, TlsMaterial};
 
 use crate::environment::{Environment, Inheritance};
 use crate::error::Error;
-use crate::options::Options;
 use crate::readiness::Readiness;
 use crate::settings::{Protocol, Settings};
 use crate::upstream::Upstream;
@@ -64,6 +63,7 @@ use std::collections::HashMap;
 use std::convert::Infallible;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::num::NonZeroUsize;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use threads::Workers;
@@ -84,7 +84,6 @@ const STREAM_WINDOW: u32 = 256 << 10;
 const CONNECTION_WINDOW: u32 = STREAM_WINDOW * CLIENT_STREAMS_MAX;
 
 pub(crate) struct Proxy {
-    pub(crate) options: Options,
     pub(crate) environment: Environment,
     /// The upstreams outside the mesh.
     upstreams: Vec<Arc<DirectRouter>>,
@@ -104,40 +103,41 @@ pub(crate) struct Proxy {
 
 impl Proxy {
     /// Opens the ports. Connections wait in the backlog until [`Self::start`].
-    pub(crate) fn bind(
-        settings: &Settings,
-        options: Options,
-        variable: &dyn Fn(&str) -> Option<String>,
-    ) -> Result<Self, Error> {
+    pub(crate) fn bind(settings: &Settings, variable: &dyn Fn(&str) -> Option<String>) -> Result<Self, Error> {
         let failed = || Error::system("start the proxy's threads");
         let (runtime, stop) = threads::start().map_err(failed())?;
-        let connections = Connections::new(Workers::start(settings.threads).map_err(failed())?);
+        let threads = settings.threads.unwrap_or(NonZeroUsize::MIN);
+        let connections = Connections::new(Workers::start(threads).map_err(failed())?);
+
+        // In the mesh, the configuration of the proxy names the upstreams.
+        let specs = if settings.mesh.is_some() { &[][..] } else { &settings.upstreams };
         let mut upstreams = Vec::new();
         let mut listeners = Vec::new();
-        for spec in settings.upstreams.iter().filter(|_| settings.mesh.is_none()) {
+        for spec in specs {
             listeners.push(open(&runtime, format!("the upstream {:?}", spec.to_string()), spec.listen)?);
             let target = |target| {
-                let mut upstream = Upstream::new(target, options.of(spec, settings), Arc::clone(&connections));
+                let mut upstream = Upstream::new(target, settings.options_for(spec), Arc::clone(&connections));
                 upstream.caller = settings.service.as_ref().map(|service| service.name.clone());
                 Arc::new(upstream)
             };
             upstreams.push(Arc::new(DirectRouter(spec.by_datacenter().map(target).collect())));
         }
         let metrics = settings.metrics.map(|address| open(&runtime, "-metrics".to_owned(), address)).transpose()?;
-        let name_listeners = open_for_names(&runtime, settings, &options)?;
+
+        let name_listeners = open_for_names(&runtime, settings)?;
         let addresses = Vec::from_iter(name_listeners.iter().map(|(_, listen)| *listen));
         let inheritance = Inheritance { read: variable, listeners: &addresses };
         let names = addresses.first().map(|listen| {
             let ports = addresses.iter().map(SocketAddr::port).collect();
-            let parser = TargetParser::new(&options.domains, ports, settings.mesh.is_some());
+            let parser = TargetParser::new(&settings.domains, ports, settings.mesh.is_some());
             parser
-                .map(|parser| Names::new(*listen, parser, &options, inheritance.next_hops(), Arc::clone(&connections)))
+                .map(|parser| Names::new(*listen, parser, settings, inheritance.next_hops(), Arc::clone(&connections)))
         });
+
         let declared = upstreams.iter().flat_map(|direct| direct.0.clone()).collect();
         let registry = Arc::new(Registry::new(declared, names.transpose()?.map(Arc::new)));
         Ok(Self {
-            environment: inheritance.for_program(&options.domains),
-            options,
+            environment: inheritance.for_program(&settings.domains),
             upstreams,
             registry,
             readiness: Arc::new(Readiness::new(settings.service.as_ref())),
@@ -199,14 +199,10 @@ pub(crate) fn open(runtime: &Handle, purpose: String, address: SocketAddr) -> Re
 }
 
 /// Only a port on loopback leads to other hosts, so a program always gets one.
-fn open_for_names(
-    runtime: &Handle,
-    settings: &Settings,
-    options: &Options,
-) -> Result<Vec<(Arc<TcpListener>, SocketAddr)>, Error> {
-    let mut addresses = Vec::from_iter(options.http_proxy);
+fn open_for_names(runtime: &Handle, settings: &Settings) -> Result<Vec<(Arc<TcpListener>, SocketAddr)>, Error> {
+    let mut addresses = Vec::from_iter(settings.http_proxy);
     if let Some(public) =
-        options.http_proxy.filter(|address| !settings.command.is_empty() && !names::is_loopback(*address))
+        settings.http_proxy.filter(|address| !settings.command.is_empty() && !names::is_loopback(*address))
     {
         // A wildcard address has taken the port on loopback too.
         addresses.push((Ipv4Addr::LOCALHOST, if public.ip().is_unspecified() { 0 } else { public.port() }).into());

@@ -71,8 +71,15 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         tracing::warn!("-{flag} is ignored: the proxy's registration configures it");
     }
     // As Envoy does in this mesh, it prefers no zone.
-    let settings = Settings { mesh: Some(mesh), service, drain: DRAIN, zone: Some(String::new()), ..settings };
-    sidecar::run_with(&Sidecar::new(settings, flags.proxy_options(None)?)?, &client, None)
+    let settings = Settings {
+        mesh: Some(mesh),
+        service,
+        timers: flags.timers(None)?,
+        drain: DRAIN,
+        zone: Some(String::new()),
+        ..settings
+    };
+    sidecar::run_with(&Sidecar::new(settings)?, &client, None)
 }
 
 /// The proxy of `-service`, and what is registered for it.

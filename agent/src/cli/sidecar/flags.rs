@@ -11,7 +11,7 @@ use lictor_config::flags::switch;
 use lictor_config::{LogConfig, LogLevel, Resolved, Rotation};
 use lictor_runtime::os::signals::Signal;
 use lictor_sidecar::{
-    ConnectOptions, Definition, MeshProxy, Options, Protocol, ServiceOptions, Settings, Timer, UpstreamSpec,
+    ConnectOptions, Definition, MeshProxy, Protocol, ServiceOptions, Settings, Timer, Timers, UpstreamSpec,
 };
 use serde_json::{Map, Value};
 use std::net::{IpAddr, Ipv4Addr};
@@ -194,8 +194,8 @@ impl Flags<'_> {
     }
 
     /// `upstreams`: all of them, if they are known at the start.
-    pub(crate) fn proxy_options(&self, upstreams: Option<&[UpstreamSpec]>) -> Result<Options, CommandError> {
-        let mut options = Options::new(self.is_on("access-log")?, self.is_on("forwarded-for")?);
+    pub(crate) fn timers(&self, upstreams: Option<&[UpstreamSpec]>) -> Result<Timers, CommandError> {
+        let mut timers = Timers::default();
         for (flag, timer) in [
             ("connect-timeout", Timer::Connect),
             ("response-timeout", Timer::Response),
@@ -204,10 +204,10 @@ impl Flags<'_> {
             ("ping-interval", Timer::Ping),
         ] {
             for text in self.many(flag).iter().filter(|text| !text.is_empty()) {
-                options.set(timer, text, upstreams).map_err(|error| usage(flag, text, error))?;
+                timers.set(timer, text, upstreams).map_err(|error| usage(flag, text, error))?;
             }
         }
-        Ok(options)
+        Ok(timers)
     }
 
     fn domains(&self, embedded: Option<&Resolved>) -> Vec<String> {
@@ -219,12 +219,14 @@ impl Flags<'_> {
         [domain.unwrap_or_else(|| "consul".to_owned())].into_iter().chain(alternative).collect()
     }
 
-    pub(super) fn options(&self, settings: &Settings, embedded: Option<&Resolved>) -> Result<Options, CommandError> {
+    /// Adds the settings that depend on the upstreams, or on the configuration of an embedded agent.
+    pub(super) fn complete(&self, settings: Settings, embedded: Option<&Resolved>) -> Result<Settings, CommandError> {
         let http_proxy =
             self.parsed("http-proxy", "write PORT or IP:PORT, or 0 for any free port", |text| match text {
                 "0" => Some((Ipv4Addr::LOCALHOST, 0).into()),
                 _ => listen_address(text),
             })?;
+
         let upstreams = (settings.mesh.is_none() && http_proxy.is_none()).then_some(&*settings.upstreams);
         let awaited = self.many("wait-for");
         if let Some(name) =
@@ -232,10 +234,17 @@ impl Flags<'_> {
         {
             return Err(usage("wait-for", name, "name an -upstream or -http-upstream, without its port"));
         }
-        let options = self.proxy_options(upstreams)?.with_stop_signal(self.stop_signal()?);
-        let options = options.with_http_proxy(http_proxy, self.domains(embedded));
-        let options = options.allowing_forwarded(self.is_on("http-proxy-allow-forwarded")?);
-        Ok(options.waiting_for(awaited, self.duration("wait-timeout", 60)?))
+
+        Ok(Settings {
+            timers: self.timers(upstreams)?,
+            stop_signal: self.stop_signal()?,
+            http_proxy,
+            domains: self.domains(embedded),
+            allows_forwarded: self.is_on("http-proxy-allow-forwarded")?,
+            awaited,
+            wait_timeout: self.duration("wait-timeout", 60)?,
+            ..settings
+        })
     }
 
     fn stop_signal(&self) -> Result<Option<Signal>, CommandError> {
@@ -318,19 +327,12 @@ impl Flags<'_> {
         })?;
         let metrics = self.parsed("metrics", "write PORT or IP:PORT", listen_address)?;
         Ok(Settings {
-            command: Vec::new(),
-            restart_on_failure: false,
-            service: None,
-            drain: Duration::ZERO,
-            grace: Duration::ZERO,
-            upstreams: Vec::new(),
-            mesh: None,
-            zone: None,
-            slow_start: Duration::ZERO,
             response_timeout: RESPONSE_TIMEOUT,
-            threads: threads.unwrap_or(NonZeroUsize::MIN),
+            logs_access: self.is_on("access-log")?,
+            adds_forwarded_for: self.is_on("forwarded-for")?,
+            threads,
             metrics,
-            embedded_agent: false,
+            ..Settings::default()
         })
     }
 

@@ -28,8 +28,8 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     options.default_token(&file.token);
     let settings = flags.settings(file.fields)?;
     let config = AgentConfig::read(&flags)?;
-    let extras = flags.options(&settings, config.as_ref().map(|config| &config.resolved))?;
-    let sidecar = Sidecar::new(settings, extras)?;
+    let settings = flags.complete(settings, config.as_ref().map(|config| &config.resolved))?;
+    let sidecar = Sidecar::new(settings)?;
 
     let log_config = config.as_ref().map_or_else(|| flags.log(), |config| Ok(config.resolved.log.clone()))?;
     let log = log::start_on_stderr(&log_config).map_err(CommandError::refused)?;

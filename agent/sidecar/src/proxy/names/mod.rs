@@ -27,7 +27,7 @@ use super::connection::{self, Socket};
 use super::connections::Connections;
 use super::router::{Rejection, Routing};
 use super::stream::Stream;
-use crate::options::Options;
+use crate::settings::Settings;
 use bytes::Bytes;
 use gateway::VisitorError;
 use hosts::Hosts;
@@ -54,17 +54,17 @@ impl Names {
     pub(super) fn new(
         listen: SocketAddr,
         parser: TargetParser,
-        options: &Options,
+        settings: &Settings,
         next_hops: NextHops,
         connections: Arc<Connections>,
     ) -> Self {
-        let hosts = Hosts { options: options.passthrough(), next_hops, connections };
+        let hosts = Hosts { options: settings.passthrough_options(), next_hops, connections };
         Self {
             listen,
             table: NameTable::new(),
             parser,
             hosts,
-            allows_forwarded: options.allows_forwarded,
+            allows_forwarded: settings.allows_forwarded,
             buffers: Arc::new(Semaphore::new(BUFFERED_MAX)),
         }
     }

@@ -62,30 +62,15 @@ struct Fixture {
     public: SocketAddr,
 }
 
-async fn run(instances: &[SocketAddr], options: Options, test: impl AsyncFnOnce(&Fixture)) {
-    run_behind("", instances, options, test).await;
+async fn run(instances: &[SocketAddr], settings: Settings, test: impl AsyncFnOnce(&Fixture)) {
+    run_behind("", instances, settings, test).await;
 }
 
 /// With this `NAME=VALUE` in the sidecar's environment.
-async fn run_behind(variable: &str, instances: &[SocketAddr], options: Options, test: impl AsyncFnOnce(&Fixture)) {
-    let settings = Settings {
-        command: Vec::new(),
-        restart_on_failure: false,
-        service: None,
-        drain: Duration::ZERO,
-        grace: Duration::ZERO,
-        upstreams: Vec::new(),
-        mesh: None,
-        zone: None,
-        slow_start: Duration::ZERO,
-        response_timeout: Duration::ZERO,
-        threads: 2.try_into().unwrap(),
-        metrics: None,
-        embedded_agent: false,
-    };
-    let options = options.with_http_proxy("127.0.0.1:0".parse().ok(), Vec::new());
+async fn run_behind(variable: &str, instances: &[SocketAddr], settings: Settings, test: impl AsyncFnOnce(&Fixture)) {
+    let settings = Settings { threads: 2.try_into().ok(), http_proxy: "127.0.0.1:0".parse().ok(), ..settings };
     let read = |name: &str| variable.strip_prefix(&format!("{name}=")).map(str::to_owned);
-    let mut proxy = Proxy::bind(&settings, options, &read).unwrap();
+    let mut proxy = Proxy::bind(&settings, &read).unwrap();
     let (listener, public) = loopback();
     proxy.name_listeners.push((Arc::new(listener), ([0; 4], public.port()).into()));
     proxy.start();
@@ -132,7 +117,7 @@ async fn tunnel(proxy: SocketAddr, target: &str, early: &str) -> TcpStream {
 #[tokio::test]
 async fn one_connection_reaches_services_and_other_hosts_and_only_the_hop_is_added() {
     let [api, other] = [mirror(), mirror()];
-    run(&[api], Options::default(), async |fixture| {
+    run(&[api], Settings::default(), async |fixture| {
         let mut client = TcpStream::connect(fixture.private).await.unwrap();
         for (url, host, expected) in [
             ("http://api.service.consul", "virtual", api),
@@ -153,7 +138,7 @@ async fn one_connection_reaches_services_and_other_hosts_and_only_the_hop_is_add
 #[tokio::test]
 async fn only_loopback_leads_outside_the_catalog_and_never_to_itself() {
     let [first, second, other] = [mirror(), mirror(), mirror()];
-    run(&[first, second], Options::default(), async |&Fixture { private, public, .. }| {
+    run(&[first, second], Settings::default(), async |&Fixture { private, public, .. }| {
         for target in [other.to_string(), format!("api.service.consul:{}", other.port())] {
             expect(private, &format!("GET http://{target}/"), 200, &format!("<{other}>")).await;
             assert!(exchange(&mut tunnel(private, &target, "").await, GET).await.contains(&format!("<{other}>")));
@@ -184,7 +169,7 @@ async fn only_loopback_leads_outside_the_catalog_and_never_to_itself() {
 
 #[tokio::test]
 async fn an_instance_at_either_listener_gets_no_traffic() {
-    run(&[], Options::default(), async |&Fixture { private, public, ref catalog, .. }| {
+    run(&[], Settings::default(), async |&Fixture { private, public, ref catalog, .. }| {
         catalog.instances.replace(vec![private, public]);
         for listener in [private, public] {
             for line in ["CONNECT api.service.consul:80", "GET http://api.service.consul/"] {
@@ -199,10 +184,10 @@ async fn an_instance_at_either_listener_gets_no_traffic() {
 async fn timeouts_apply_only_at_a_registered_port() {
     let silent = instance(async |_stream| std::future::pending().await);
     let other = mirror();
-    let mut options = Options::default();
-    options.set(Timer::Response, "10ms", None).unwrap();
-    options.set(Timer::Idle, "20ms", None).unwrap();
-    run(&[silent], options, async |fixture| {
+    let mut settings = Settings::default();
+    settings.timers.set(Timer::Response, "10ms", None).unwrap();
+    settings.timers.set(Timer::Idle, "20ms", None).unwrap();
+    run(&[silent], settings, async |fixture| {
         for (port, status) in [(80, 504), (silent.port(), 504), (other.port(), 200)] {
             expect(fixture.private, &format!("GET http://api.service.consul:{port}/slow"), status, "").await;
         }
@@ -215,7 +200,7 @@ async fn timeouts_apply_only_at_a_registered_port() {
 async fn each_request_in_a_tunnel_can_go_to_another_instance() {
     // Whichever instance gets the first request fails the next.
     let instances = [(); 2].map(|()| scripted(&[OK, "HTTP/1.1 503 No\r\ncontent-length: 0\r\n\r\n"]));
-    run(&instances.each_ref().map(|(address, _)| *address), Options::default(), async |fixture| {
+    run(&instances.each_ref().map(|(address, _)| *address), Settings::default(), async |fixture| {
         let mut client = tunnel(fixture.private, "api.service.consul:443", GET).await;
         assert_eq!(exchange(&mut client, "").await, OK);
         for _ in 0..100 {
@@ -232,7 +217,7 @@ async fn other_protocols_pass_unchanged_whoever_speaks_first() {
         stream.write_all(b"hello\n").await.unwrap();
         echo(stream).await;
     });
-    run(&[greeter], Options::default(), async |fixture| {
+    run(&[greeter], Settings::default(), async |fixture| {
         for early in ["", "\x16\x03\x01", "GET key\r\n"] {
             let mut client = tunnel(fixture.private, "api.service.consul:443", early).await;
             assert_eq!(read_until(&mut client, "\n").await, "hello\n");
@@ -247,7 +232,7 @@ async fn other_protocols_pass_unchanged_whoever_speaks_first() {
 #[tokio::test]
 async fn a_failure_names_its_cause_and_a_pending_name_delays_no_other() {
     let (_socket, closed) = refusing();
-    run(&[], Options::default(), async |fixture| {
+    run(&[], Settings::default(), async |fixture| {
         let mut pending = TcpStream::connect(fixture.private).await.unwrap();
         pending.write_all(b"GET http://slow.service.consul/ HTTP/1.1\r\n\r\n").await.unwrap();
         for (target, status, text) in [
@@ -278,7 +263,7 @@ async fn a_failure_names_its_cause_and_a_pending_name_delays_no_other() {
 async fn a_refusal_reaches_a_client_that_asked_for_an_upgrade_and_still_sends() {
     let post =
         "POST http://api.service.consul/ HTTP/1.1\r\nconnection: upgrade\r\nupgrade: h2c\r\ncontent-length: 8000000";
-    run(&[], Options::default(), async |fixture| {
+    run(&[], Settings::default(), async |fixture| {
         for head in [post, "CONNECT api.service.consul:80 HTTP/1.1"] {
             let request = format!("{head}\r\n\r\n{}", "a".repeat(8_000_000));
             let response = exchange(&mut TcpStream::connect(fixture.private).await.unwrap(), &request).await;
@@ -290,7 +275,7 @@ async fn a_refusal_reaches_a_client_that_asked_for_an_upgrade_and_still_sends() 
 
 #[tokio::test]
 async fn a_name_has_one_lookup_and_outlasts_any_number_of_unknown_ones() {
-    run(&[mirror()], Options::default(), async |Fixture { proxy, catalog, private, .. }| {
+    run(&[mirror()], Settings::default(), async |Fixture { proxy, catalog, private, .. }| {
         join_all((0..100).map(|_| expect(*private, "GET http://api.service.consul/", 200, ""))).await;
         assert_eq!(*catalog.lookups.borrow(), ["api"]);
         assert_eq!(Rc::strong_count(&catalog.watches) - 1, 1);
@@ -326,7 +311,7 @@ async fn a_name_has_one_lookup_and_outlasts_any_number_of_unknown_ones() {
 
 #[tokio::test]
 async fn a_name_whose_instances_have_no_port_does_not_expire() {
-    run(&["127.0.0.1:0".parse().unwrap()], Options::default(), async |Fixture { proxy, catalog, .. }| {
+    run(&["127.0.0.1:0".parse().unwrap()], Settings::default(), async |Fixture { proxy, catalog, .. }| {
         assert!(proxy.registry.has_instance("api").await);
         catalog.instances.take();
         proxy.registry.names.as_ref().unwrap().sweep(clock::now() + Duration::from_secs(60));

@@ -6,7 +6,7 @@ use super::*;
 async fn a_visitor_reaches_this_machine_only_at_registered_ports() {
     let [first, second, other] = [mirror(), mirror(), mirror()];
     for is_allowed in [false, true] {
-        run(&[first, second], Options::default().allowing_forwarded(is_allowed), async |fixture| {
+        run(&[first, second], Settings { allows_forwarded: is_allowed, ..Settings::default() }, async |fixture| {
             for (host, port, is_registered) in [
                 ("api.service.consul", 80, true),
                 ("api.service.consul", second.port(), true),
@@ -37,7 +37,7 @@ async fn a_visitor_reaches_this_machine_only_at_registered_ports() {
 async fn a_visitor_does_not_choose_the_destination() {
     let backend = mirror();
     for is_allowed in [false, true] {
-        run(&[backend], Options::default().allowing_forwarded(is_allowed), async |fixture| {
+        run(&[backend], Settings { allows_forwarded: is_allowed, ..Settings::default() }, async |fixture| {
             for (target, header, is_chosen) in [
                 ("http://api.service.consul/", "X-Forwarded-Host: shop.example", false),
                 ("http://api.service.consul/", "X-Forwarded-Host: api.service.consul:8443", false),
@@ -58,7 +58,7 @@ async fn a_visitor_does_not_choose_the_destination() {
 
 #[tokio::test]
 async fn a_visitor_reaches_no_local_address_through_the_next_hop() {
-    run_behind(&format!("http_proxy={}", mirror()), &[], Options::default(), async |fixture| {
+    run_behind(&format!("http_proxy={}", mirror()), &[], Settings::default(), async |fixture| {
         let mut client = TcpStream::connect(fixture.private).await.unwrap();
         for (host, text) in [("127.0.0.2", "-allow-forwarded"), ("127.2", "-allow-forwarded"), ("192.0.2.1", "200 OK")]
         {
@@ -73,7 +73,7 @@ async fn a_visitor_reaches_no_local_address_through_the_next_hop() {
 #[tokio::test]
 async fn a_request_that_keeps_returning_gets_508() {
     let gateway = mirror();
-    run(&[gateway], Options::default(), async |fixture| {
+    run(&[gateway], Settings::default(), async |fixture| {
         for host in ["api.service.consul", &gateway.to_string()] {
             let mut client = TcpStream::connect(fixture.private).await.unwrap();
             let mut request = format!("GET http://{host}/ HTTP/1.1\r\n\r\n");
@@ -92,7 +92,7 @@ async fn a_request_that_keeps_returning_gets_508() {
 #[tokio::test]
 async fn a_refused_visitor_starts_no_watch_and_cannot_tell_a_closed_port() {
     let closed = loopback().1.port();
-    run(&[mirror()], Options::default(), async |fixture| {
+    run(&[mirror()], Settings::default(), async |fixture| {
         let mut client = TcpStream::connect(fixture.private).await.unwrap();
         for host in ["localhost", "api.service.consul"] {
             let request = format!("GET http://{host}:{closed}/ HTTP/1.1\r\nForwarded: for=a\r\n\r\n");

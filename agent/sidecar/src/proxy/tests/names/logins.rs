@@ -27,7 +27,7 @@ async fn user(client: &mut TcpStream, method: &str, host: &str, headers: &str) -
 #[tokio::test]
 async fn a_login_stays_with_its_client() {
     let other = server();
-    run(&[server(), server()], Options::default(), async |fixture| {
+    run(&[server(), server()], Settings::default(), async |fixture| {
         for (host, scheme) in [
             (&*other.to_string(), "Unknown"),
             (&format!("api.service.consul:{}", other.port()), "Unknown"),
@@ -49,7 +49,7 @@ async fn a_login_stays_with_its_client() {
 #[tokio::test]
 async fn a_post_uses_an_old_connection_only_for_its_login() {
     let host = &server().to_string();
-    run(&[], Options::default(), async |fixture| {
+    run(&[], Settings::default(), async |fixture| {
         for (scheme, expected) in [("NTLM", "admin"), ("Basic", "guest")] {
             let mut client = TcpStream::connect(fixture.private).await.unwrap();
             user(&mut client, "GET", host, &format!("authorization: {scheme} a\r\n")).await;

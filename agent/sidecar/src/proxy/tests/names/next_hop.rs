@@ -8,7 +8,7 @@ const CREDENTIALS: &str = "Proxy-Authorization: Basic dXNlcjpwQHNz\r\n";
 #[tokio::test]
 async fn only_other_hosts_go_to_the_next_hop_and_only_it_gets_the_credentials() {
     let [api, local, hop] = [mirror(), mirror(), mirror()];
-    run_behind(&format!("http_proxy=http://user:p%40ss@{hop}"), &[api], Options::default(), async |fixture| {
+    run_behind(&format!("http_proxy=http://user:p%40ss@{hop}"), &[api], Settings::default(), async |fixture| {
         let mut client = TcpStream::connect(fixture.private).await.unwrap();
         for (url, peer, target) in [
             ("http://outside.invalid/a?b", hop, "http://outside.invalid/a?b"),
@@ -41,7 +41,7 @@ async fn a_tunnel_passes_the_next_hop_or_gets_its_refusal() {
                 .unwrap();
         }
     });
-    run_behind(&format!("http_proxy=user:p%40ss@{hop}"), &[], Options::default(), async |fixture| {
+    run_behind(&format!("http_proxy=user:p%40ss@{hop}"), &[], Settings::default(), async |fixture| {
         let mut client = tunnel(fixture.private, "outside.invalid:443", "early\n").await;
         assert_eq!(read_until(&mut client, "\n").await, "hello early\n");
         assert_echoes(client).await;
@@ -54,7 +54,7 @@ async fn a_tunnel_passes_the_next_hop_or_gets_its_refusal() {
 #[tokio::test]
 async fn no_request_is_lost_at_a_next_hop_that_closes_after_each_response() {
     let (hop, _) = scripted(&[OK]);
-    run_behind(&format!("http_proxy={hop}"), &[], Options::default(), async |fixture| {
+    run_behind(&format!("http_proxy={hop}"), &[], Settings::default(), async |fixture| {
         let mut client = TcpStream::connect(fixture.private).await.unwrap();
         for method in ["GET", "POST", "POST", "GET"] {
             assert_eq!(exchange(&mut client, &format!("{method} http://outside.invalid/ HTTP/1.1\r\n\r\n")).await, OK);
@@ -72,7 +72,7 @@ async fn plain_http_in_a_tunnel_does_not_go_to_the_proxy_for_https() {
     });
     // This spelling of loopback is no exception.
     let host = format!("127.1:{}", mirror().port());
-    run_behind(&format!("https_proxy={hop}"), &[], Options::default(), async |fixture| {
+    run_behind(&format!("https_proxy={hop}"), &[], Settings::default(), async |fixture| {
         for (start, expected) in [
             ("GET / HTTP/1.1\r\n\r\n", "HTTP/1.1 200 OK\r\n"),
             ("\x16\x03\x01", "next hop\n"),
@@ -103,7 +103,7 @@ async fn a_challenge_of_the_proxy_for_https_reaches_its_client_but_not_node() {
         }
     });
     let host = format!("127.1:{}", mirror().port());
-    run_behind(&format!("https_proxy={hop}"), &[], Options::default(), async |fixture| {
+    run_behind(&format!("https_proxy={hop}"), &[], Settings::default(), async |fixture| {
         let connect = async |headers: &str, start: &str| {
             let mut client = TcpStream::connect(fixture.private).await.unwrap();
             client.write_all(format!("CONNECT {host} HTTP/1.1\r\n{headers}\r\n{start}").as_bytes()).await.unwrap();

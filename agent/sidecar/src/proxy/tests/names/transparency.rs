@@ -191,7 +191,7 @@ async fn compare(proxy: SocketAddr) {
 
 #[tokio::test]
 async fn both_ends_see_what_they_would_without_the_proxy() {
-    run(&[], Options::default(), async |fixture| compare(fixture.private).await).await;
+    run(&[], Settings::default(), async |fixture| compare(fixture.private).await).await;
 }
 
 #[tokio::test]
@@ -200,7 +200,7 @@ async fn pipelined_responses_of_a_service_keep_their_own_trailers() {
     const PLAIN: &str = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n0\r\n\r\n";
     const LAST: &str = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n0\r\nsum: 2\r\n\r\n";
     let (api, _) = scripted(&[FIRST, PLAIN, LAST]);
-    run(&[api], Options::default(), async |fixture| {
+    run(&[api], Settings::default(), async |fixture| {
         let mut client = tunnel(fixture.private, "api.service.consul:80", &GET.repeat(3)).await;
         assert_eq!(read_until(&mut client, "sum: 2\r\n\r\n").await, [FIRST, PLAIN, LAST].concat());
     })
