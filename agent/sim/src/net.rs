@@ -81,9 +81,6 @@ impl Net {
             | Probe::Udp { address, timeout }
             | Probe::Grpc { address, timeout, .. }
             | Probe::H2ping { address, timeout, .. } => (address, *timeout),
-            Probe::Expect { probe, .. } | Probe::Login { probe, .. } | Probe::Charged { probe, .. } => {
-                return self.probe(probe);
-            }
             Probe::Ping { host, timeout } => (host, *timeout),
             Probe::Invalid(cause) => return (quick, Outcome::Failed(cause.clone())),
             Probe::Alias { .. } => return (quick, Outcome::Lacking("no server was asked".to_owned())),

@@ -35,6 +35,7 @@ impl HttpCheck {
             follow_redirects: !self.disable_redirects,
             timeout,
             output_max,
+            expect: None,
         }
     }
 

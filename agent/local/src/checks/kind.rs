@@ -257,9 +257,7 @@ impl Kind {
                 Some(Probe::Docker { container: container.clone(), args: args.clone(), timeout, output_max })
             }
             Self::OsService(unit) => Some(os::service_probe(unit, timeout, output_max)),
-            Self::Expect { check, pattern } => {
-                Some(Probe::Expect { probe: Box::new(check.probe(timeout, output_max)?), pattern: pattern.clone() })
-            }
+            Self::Expect { check, pattern } => Some(check.probe(timeout, output_max)?.expecting(pattern)),
             Self::Ping(host) => Some(Probe::Ping { host: host.clone(), timeout }),
             Self::Ttl(_) | Self::Alias { .. } => None,
         }

@@ -24,12 +24,16 @@ pub enum Probe {
         timeout: Duration,
         /// Maximum number of bytes kept from the end of the answer's body.
         output_max: usize,
+        expect: Option<Expectation>,
     },
     Tcp {
         address: String,
         /// With a TLS handshake.
         tls: Option<TlsOptions>,
         timeout: Duration,
+        expect: Option<Expectation>,
+        /// The URL of a database, if it has a password.
+        login: Option<Secret>,
     },
     /// Asks a service for its health (`grpc.health.v1`).
     Grpc {
@@ -69,25 +73,10 @@ pub enum Probe {
         timeout: Duration,
         output_max: usize,
     },
-    /// An HTTP or TCP probe whose body or greeting must match a regular expression.
-    Expect {
-        probe: Box<Self>,
-        pattern: String,
-    },
     /// An ICMP echo.
     Ping {
         host: String,
         timeout: Duration,
-    },
-    /// The TCP probe of a database, with the URL that has its password.
-    Login {
-        probe: Box<Self>,
-        url: Secret,
-    },
-    /// An [`Self::Expect`] probe whose matches take turns with those of other services.
-    Charged {
-        probe: Box<Self>,
-        service: Arc<str>,
     },
     /// Asks the service control manager of Windows for the state of a service.
     WindowsService {
@@ -96,6 +85,39 @@ pub enum Probe {
     },
     /// Fails at once, with this mistake in the check's definition.
     Invalid(String),
+}
+
+/// A regular expression that a body or a greeting must match.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Expectation {
+    pub pattern: String,
+    /// The matches of one service take turns with those of others.
+    pub service: Arc<str>,
+}
+
+impl Probe {
+    /// Adds a pattern to an HTTP or TCP probe. No other kind may have one.
+    #[must_use]
+    pub fn expecting(mut self, pattern: &str) -> Self {
+        if let Self::Http { expect, .. } | Self::Tcp { expect, .. } = &mut self {
+            *expect = Some(Expectation { pattern: pattern.to_owned(), service: Arc::default() });
+        }
+        self
+    }
+
+    pub const fn expectation(&self) -> Option<&Expectation> {
+        match self {
+            Self::Http { expect, .. } | Self::Tcp { expect, .. } => expect.as_ref(),
+            _ => None,
+        }
+    }
+
+    /// Names the service that pays for the matches.
+    pub(super) fn charge_to(&mut self, service: &Arc<str>) {
+        if let Self::Http { expect: Some(expect), .. } | Self::Tcp { expect: Some(expect), .. } = self {
+            expect.service = Arc::clone(service);
+        }
+    }
 }
 
 /// The result of a probe.

@@ -326,14 +326,11 @@ impl Checks {
             if !self.pools[pool].start_first(&holders, check.slow_until.is_none(), POOL_LIMITS[pool]) {
                 continue;
             }
-            let Some(probe) = check.spec.probe(check.spec.output_max.min(output_max)) else {
+            let Some(mut probe) = check.spec.probe(check.spec.output_max.min(output_max)) else {
                 self.pools[pool].finish(&holders);
                 continue;
             };
-            let probe = match probe {
-                Probe::Expect { .. } => Probe::Charged { probe: Box::new(probe), service: Arc::clone(&check.service) },
-                other => other,
-            };
+            probe.charge_to(&check.service);
             self.last_run += 1;
             let run = Run(self.last_run);
             check.phase = Phase::Running(run);

@@ -23,11 +23,8 @@ impl TcpCheck {
         let address = Address::parse(&self.address);
         let database = address.database();
         let tls = (self.use_tls || database.is_some_and(Database::needs_tls)).then(|| self.tls.clone());
-        let probe = Probe::Tcp { address: address.to_string(), tls, timeout };
-        match database.filter(|database| database.has_password()) {
-            Some(_) => Probe::Login { probe: Box::new(probe), url: self.address.clone().into() },
-            None => probe,
-        }
+        let login = database.is_some_and(Database::has_password).then(|| self.address.clone().into());
+        Probe::Tcp { address: address.to_string(), tls, timeout, expect: None, login }
     }
 
     pub(super) fn judge(&self, outcome: &Outcome) -> Verdict {

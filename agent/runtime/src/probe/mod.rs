@@ -45,7 +45,7 @@ use lictor_catalog::health::Contact;
 use lictor_config::MonitorConfig;
 use lictor_local::checks::database::Database;
 use lictor_local::checks::monitored::Unsupported;
-use lictor_local::checks::protocol::{InvalidProtocol, Pattern};
+use lictor_local::checks::protocol::Pattern;
 use lictor_local::checks::{CapturedOutput, Outcome, Probe, Run};
 use rustls::ClientConfig;
 use std::collections::BTreeMap;
@@ -194,7 +194,7 @@ impl Shared {
     /// The thread for the common kinds of probes, which cost more CPU time when several workers wake for them. The
     /// others stay with the caller's runtime, since starting a process would delay all probes on this thread.
     fn thread_for(&self, probe: &Probe) -> Option<&RuntimeThread> {
-        if !matches!(probe, Probe::Tcp { .. } | Probe::Http { .. }) {
+        if !matches!(probe, Probe::Tcp { expect: None, login: None, .. } | Probe::Http { expect: None, .. }) {
             return None;
         }
         self.thread.get_or_init(|| RuntimeThread::start("checks").ok()).as_ref()
@@ -220,6 +220,7 @@ impl Shared {
         stopped: oneshot::Receiver<()>,
     ) -> Outcome {
         self.expiry.call_once(|| self.start_expiry());
+
         let mut execution = Execution {
             shared: self,
             monitor,
@@ -228,32 +229,24 @@ impl Shared {
             expiring: OnceLock::new(),
             is_allowed: AtomicBool::new(false),
         };
-        let (probe, service) = match probe {
-            Probe::Charged { probe, service } => (*probe, Some(service)),
-            other => (other, None),
-        };
-        let probe = match probe {
-            Probe::Expect { probe, pattern } => match Pattern::new(&pattern) {
-                Ok(pattern) => {
-                    execution.matcher = Some(self.turns.matcher(pattern, service.unwrap_or_default()));
-                    *probe
-                }
+        if let Some(expectation) = probe.expectation() {
+            match Pattern::new(&expectation.pattern) {
+                Ok(pattern) => execution.matcher = Some(self.turns.matcher(pattern, Arc::clone(&expectation.service))),
                 Err(invalid) => return Outcome::Failed(invalid.to_string()),
-            },
-            Probe::Login { probe, url } => {
-                execution.login = Database::parse(url.reveal()).ok().flatten();
-                *probe
             }
-            other => other,
-        };
+        }
+        if let Probe::Tcp { login: Some(url), .. } = &probe {
+            execution.login = Database::parse(url.reveal()).ok().flatten();
+        }
+
         let mut outcome = execution.execute(probe, stopped).await;
         // Other monitors may refuse the address that this one has not even looked up.
         if monitor.is_some() && !execution.is_allowed.load(Ordering::Relaxed) {
             outcome = outcome.with_contact(None);
         }
-        match execution.expiring.get().filter(|_| outcome.contact().is_some()) {
-            Some(&days) => Outcome::Expiring { outcome: Box::new(outcome), days },
-            None => outcome,
+        match execution.expiring.get() {
+            Some(&days) if outcome.contact().is_some() => Outcome::Expiring { outcome: Box::new(outcome), days },
+            _ => outcome,
         }
     }
 }
@@ -273,7 +266,7 @@ impl Execution<'_> {
                 let on_timeout = || timed_out("the service's state", timeout);
                 run_with_timeout(timeout, on_timeout, stopped, windows_service(name)).await
             }
-            Probe::Tcp { address, tls, timeout } => {
+            Probe::Tcp { address, tls, timeout, .. } => {
                 let on_timeout = || timed_out(&format!("dial tcp {address}"), timeout);
                 run_with_timeout(timeout, on_timeout, stopped, self.check_tcp(&address, tls, timeout)).await
             }
@@ -310,14 +303,11 @@ impl Execution<'_> {
             }
             // It needs no socket of its own: `EffectRunner` reads the catalog.
             Probe::Alias { .. } => Outcome::Stopped,
-            Probe::Expect { .. } | Probe::Login { .. } | Probe::Charged { .. } => {
-                Outcome::Failed(InvalidProtocol::Unexpected.to_string())
-            }
             // Most healthy UDP services do not answer, so silence until the timeout is a success.
             Probe::Udp { address, timeout } => {
                 run_with_timeout(timeout, || Outcome::Connected, stopped, self.check_udp(&address, timeout / 2)).await
             }
-            Probe::Http { url, method, headers, body, tls, follow_redirects, timeout, output_max } => {
+            Probe::Http { url, method, headers, body, tls, follow_redirects, timeout, output_max, .. } => {
                 let on_timeout = || timed_out(&http::name(&method, &url), timeout);
                 let until = clock::now() + timeout;
                 let check = HttpProbe {

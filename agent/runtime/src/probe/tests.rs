@@ -32,6 +32,7 @@ fn http(url: String) -> Probe {
         follow_redirects: true,
         timeout: LIMIT,
         output_max: 8,
+        expect: None,
     }
 }
 
@@ -100,7 +101,8 @@ async fn http_follows_redirects_unless_told_otherwise() {
     else {
         unreachable!("built just above")
     };
-    let probe = Probe::Http { url, method, headers, body, tls, follow_redirects: false, timeout, output_max };
+    let probe =
+        Probe::Http { url, method, headers, body, tls, follow_redirects: false, timeout, output_max, expect: None };
     let outcome = run(probe).await;
     assert!(matches!(outcome, Outcome::Answered { code: 302, .. }), "{outcome:?}");
 }
@@ -185,7 +187,10 @@ async fn unreachable_targets_fail_with_the_cause() {
     let free = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
     for (probe, start) in [
         (http(format!("http://{free}/")), format!("Get \"http://{free}/\": dial tcp {free}: connect: ")),
-        (Probe::Tcp { address: free.to_string(), tls: None, timeout: LIMIT }, format!("dial tcp {free}: connect: ")),
+        (
+            Probe::Tcp { address: free.to_string(), tls: None, timeout: LIMIT, expect: None, login: None },
+            format!("dial tcp {free}: connect: "),
+        ),
         (Probe::Udp { address: free.to_string(), timeout: LIMIT }, "read udp 127.0.0.1:".to_owned()),
     ] {
         let Outcome::Failed(text) = run(probe).await else { panic!("nothing listens there") };
@@ -200,14 +205,17 @@ async fn a_server_that_never_answers_is_given_up() {
     with_rustls();
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = silent.local_addr().unwrap();
-    assert_eq!(run(Probe::Tcp { address: address.to_string(), tls: None, timeout: LIMIT }).await, Outcome::Connected);
+    assert_eq!(
+        run(Probe::Tcp { address: address.to_string(), tls: None, timeout: LIMIT, expect: None, login: None }).await,
+        Outcome::Connected
+    );
     let Probe::Http { url, method, headers, body, tls, follow_redirects, output_max, .. } =
         http(format!("http://{address}/"))
     else {
         unreachable!("built just above")
     };
     let timeout = Duration::from_millis(200);
-    let probe = Probe::Http { url, method, headers, body, tls, follow_redirects, timeout, output_max };
+    let probe = Probe::Http { url, method, headers, body, tls, follow_redirects, timeout, output_max, expect: None };
     assert_eq!(run(probe).await, Outcome::Failed(format!("Get \"http://{address}/\": timed out after 200ms")));
     let quiet = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let address = quiet.local_addr().unwrap().to_string();
@@ -292,7 +300,7 @@ async fn http_is_judged_by_its_status_while_the_body_goes_on() {
         unreachable!("built just above")
     };
     let timeout = Duration::from_millis(500);
-    let probe = Probe::Http { url, method, headers, body, tls, follow_redirects, timeout, output_max };
+    let probe = Probe::Http { url, method, headers, body, tls, follow_redirects, timeout, output_max, expect: None };
     let outcome = tokio::select! {
         outcome = run(probe) => outcome,
         outcome = server => outcome,
@@ -418,7 +426,7 @@ async fn grpc_and_http2_are_asked_with_and_without_tls() {
         assert_eq!(grpc("other", tls.clone()).await, Outcome::Failed(unknown.to_owned()));
         let ping = |tls| run(Probe::H2ping { address: address.clone(), tls, timeout: LIMIT });
         assert_eq!(ping(tls.clone()).await, Outcome::Connected);
-        let dial = |tls| run(Probe::Tcp { address: address.clone(), tls, timeout: LIMIT });
+        let dial = |tls| run(Probe::Tcp { address: address.clone(), tls, timeout: LIMIT, expect: None, login: None });
         assert_eq!(dial(tls).await, Outcome::Connected);
         if secure {
             let Outcome::Failed(why) = ping(Some(TlsOptions::default())).await else { panic!("an unknown authority") };
@@ -492,7 +500,7 @@ async fn a_monitor_connects_only_to_what_it_allows_also_by_name_and_redirect() {
     let redirect = |to: &str| format!("HTTP/1.1 302 Found\r\nlocation: {to}\r\ncontent-length: 0\r\n\r\n");
     let (inside, requests) = server(vec![redirect("/next"), redirect(&format!("http://127.0.0.1:{port}/"))]).await;
     let config = Arc::new(MonitorConfig::new(&["0.0.0.0/0", &inside.to_string()], String::new().into()));
-    let tcp = |address| Probe::Tcp { address, tls: None, timeout: LIMIT };
+    let tcp = |address| Probe::Tcp { address, tls: None, timeout: LIMIT, expect: None, login: None };
     for probe in [
         http(format!("http://a:b@{inside}/")),
         http(format!("http://localhost:{port}/")),
@@ -516,8 +524,7 @@ async fn expect_sees_more_than_the_output_keeps() {
     for (pattern, passes) in [("^hello", true), ("bye", false)] {
         let (address, _task) =
             server(vec!["HTTP/1.1 200 OK\r\ncontent-length: 12\r\n\r\nhello, world".to_owned()]).await;
-        let outcome =
-            run(Probe::Expect { probe: http(format!("http://{address}")).into(), pattern: pattern.into() }).await;
+        let outcome = run(http(format!("http://{address}")).expecting(pattern)).await;
         assert_eq!(matches!(outcome, Outcome::Answered { .. }), passes, "{outcome:?}");
     }
 }

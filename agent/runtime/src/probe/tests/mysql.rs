@@ -20,7 +20,13 @@ impl Fixture {
     }
 
     fn probe(&self, user: &str, timeout: Duration) -> Probe {
-        Probe::Tcp { address: format!("mysql://{user}@{}", self.listener.local_addr().unwrap()), tls: None, timeout }
+        Probe::Tcp {
+            address: format!("mysql://{user}@{}", self.listener.local_addr().unwrap()),
+            tls: None,
+            timeout,
+            expect: None,
+            login: None,
+        }
     }
 
     async fn run(&self, user: &str, timeout: Duration) -> Outcome {
