@@ -4,6 +4,9 @@
 use lictor_base::cause::cause;
 use std::path::PathBuf;
 
+/// Maximum number of errors in a list. Each costs a search for its position, and perhaps for a similar key.
+const LISTED_MAX: usize = 100;
+
 /// One error, or several.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
@@ -47,8 +50,11 @@ pub enum ConfigError {
     Definition { file: String, what: String, problem: String },
     #[error("{0}")]
     Arguments(String),
+    /// Ends a list that is too long, with the number of errors that it leaves out.
+    #[error("and {0} more")]
+    Omitted(usize),
     /// Several errors, none of them of this variant.
-    #[error("{} errors occurred:{}", .0.len(), listed(.0))]
+    #[error("{} errors occurred:{}", .0.iter().map(Self::count).sum::<usize>(), listed(.0))]
     Several(Vec<Self>),
 }
 
@@ -63,6 +69,11 @@ impl ConfigError {
             Self::Several(errors) => errors.iter().map(ToString::to_string).collect(),
             error => vec![error.to_string()],
         }
+    }
+
+    /// The number of errors that an entry of a list stands for.
+    const fn count(&self) -> usize {
+        if let Self::Omitted(count) = self { *count } else { 1 }
     }
 
     /// Whether it is an error of this file.
@@ -82,21 +93,32 @@ impl ConfigError {
             | Self::NoDataDir
             | Self::NoAddress { .. }
             | Self::PortTwice { .. }
+            | Self::Omitted(_)
             | Self::Arguments(_) => false,
         }
     }
 }
 
-/// Collects errors, so that one run reports all of them.
+/// Collects errors, so that one run reports many of them.
 #[derive(Debug, Default)]
-pub(crate) struct Errors(Vec<ConfigError>);
+pub(crate) struct Errors {
+    listed: Vec<ConfigError>,
+    omitted: usize,
+}
 
 impl Errors {
     pub(crate) fn add(&mut self, error: ConfigError) {
         match error {
-            ConfigError::Several(several) => self.0.extend(several),
-            error => self.0.push(error),
+            ConfigError::Several(several) => several.into_iter().for_each(|error| self.add(error)),
+            ConfigError::Omitted(count) => self.omitted += count,
+            _ if self.is_full() => self.omitted += 1,
+            error => self.listed.push(error),
         }
+    }
+
+    /// Whether further errors are only counted.
+    pub(crate) const fn is_full(&self) -> bool {
+        self.listed.len() >= LISTED_MAX
     }
 
     /// The value, if it was read without an error; otherwise the error is collected.
@@ -113,14 +135,17 @@ impl Errors {
     }
 
     pub(crate) const fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.listed.is_empty()
     }
 }
 
 impl From<Errors> for ConfigError {
     /// A single error is returned as it is.
-    fn from(mut errors: Errors) -> Self {
-        if errors.0.len() == 1 { errors.0.remove(0) } else { Self::Several(errors.0) }
+    fn from(Errors { mut listed, omitted }: Errors) -> Self {
+        if omitted > 0 {
+            listed.push(Self::Omitted(omitted));
+        }
+        if listed.len() == 1 { listed.remove(0) } else { Self::Several(listed) }
     }
 }
 

@@ -68,7 +68,7 @@ impl Raw {
     /// Reads the object of one source according to the schema.
     ///
     /// # Errors
-    /// All errors of the source: [`ConfigError::UnknownKey`], [`ConfigError::Type`] and [`ConfigError::Value`].
+    /// The errors of the source: [`ConfigError::UnknownKey`], [`ConfigError::Type`] and [`ConfigError::Value`].
     pub(crate) fn read(source: &str, body: &Map<String, Value>) -> Result<Self, ConfigError> {
         let mut raw = Self::default();
         let mut errors = Errors::default();
@@ -81,12 +81,15 @@ impl Raw {
     }
 
     fn read_block(&mut self, source: &Arc<str>, prefix: &str, body: &Map<String, Value>, errors: &mut Errors) {
+        let mut spellings = BTreeMap::new();
         for (key, value) in body {
             let written = if prefix.is_empty() { key.clone() } else { format!("{prefix}.{key}") };
             let path = written.to_lowercase();
-            if let Some(other) = body.keys().find(|other| *other < key && other.eq_ignore_ascii_case(key)) {
-                errors.add(ConfigError::twice(source, &path, other, key));
+            let first = *spellings.entry(key.to_ascii_lowercase()).or_insert(key);
+            if first != key {
+                errors.add(ConfigError::twice(source, &path, first, key));
             }
+
             match schema::find(&path) {
                 _ if matches!(path.as_str(), "services" | "checks" | "service" | "check") && value.is_null() => {}
                 Found::Key(path, key) if !value.is_null() => {
@@ -111,6 +114,7 @@ impl Raw {
                     }
                     Err(other) => errors.add(type_error(source, &written, "a block", other)),
                 },
+                Found::Unknown if errors.is_full() => errors.add(ConfigError::Omitted(1)),
                 Found::Unknown => errors.add(ConfigError::UnknownKey {
                     file: source.to_string(),
                     key: written,

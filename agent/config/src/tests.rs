@@ -221,6 +221,16 @@ fn check_refused(text: &str, expected: &str) {
 }
 
 #[test]
+fn a_long_list_of_errors_ends_with_a_count() {
+    let keys = serde_json::Map::from_iter((0..10_000).map(|number| (format!("unknown_{number}"), json!(1))));
+    let error = load(&fragments(&[&json!(keys).to_string()]), &host()).unwrap_err();
+
+    let texts = error.texts();
+    assert_eq!((texts.len(), texts[100].as_str()), (101, "and 9900 more"));
+    assert!(error.to_string().starts_with("10000 errors occurred:"));
+}
+
+#[test]
 fn each_mistake_is_named_with_its_remedy() {
     let here = "-hcl fragment 2: ";
     let check = |text: &str, expected: &str| check_refused(text, &format!("{here}{expected}"));
