@@ -63,7 +63,10 @@ pub(super) struct ProcessSet {
 
 impl ProcessSet {
     pub(super) fn of(program: Pid) -> Self {
-        let leads_group = !getpgid(Some(program)).is_ok_and(|group| group != program);
+        Self::new(program, !getpgid(Some(program)).is_ok_and(|group| group != program))
+    }
+
+    fn new(program: Pid, leads_group: bool) -> Self {
         Self { program, leads_group, session: getsid(None).ok(), members: vec![program] }
     }
 
@@ -116,7 +119,7 @@ impl Process {
 
         let child = command.spawn()?;
         let pid = pid(&child).ok_or(io::ErrorKind::NotFound)?;
-        let processes = ProcessSet { leads_group: has_own_group, ..ProcessSet::of(pid) };
+        let processes = ProcessSet::new(pid, has_own_group);
         Ok(Self { child, processes, watchdog: None })
     }
 
