@@ -36,7 +36,7 @@ async fn application(ip: Ipv4Addr, name: &'static str) {
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let service = service_fn(move |request: http::Request<_>| async move {
-                let visitor = request.headers().get("x-forwarded-for").filter(|_| request.uri() == "/visitor");
+                let visitor = if request.uri() == "/visitor" { request.headers().get("x-forwarded-for") } else { None };
                 let body = visitor.map_or_else(|| Bytes::from(name), |visitor| visitor.as_bytes().to_vec().into());
                 Ok::<_, Infallible>(http::Response::new(Full::new(body)))
             });
