@@ -19,9 +19,10 @@ mod worklist;
 mod writes;
 
 use self::worklist::Worklist;
+pub(super) use self::writes::serf_health;
+
 use self::writes::{
     conditional_removal, failure_write, former_server_write, health_write, live_member_write, recovery_write,
-    serf_health,
 };
 use super::brake::{Brake, Verdict};
 use super::roster::Roster;

@@ -11,9 +11,10 @@
 //! `agent/dispatch/src/tasks/contacts.rs` collects the contacts, and passes the suspects to the other servers.
 
 use super::brake::{REPORT_GAP_MAX, Verdict};
+use super::reconcile::serf_health;
 use crate::contacts::{SilenceReport, Suspects};
 use lictor_base::time::Instant;
-use lictor_catalog::model::{ConditionKind, SERF_HEALTH};
+use lictor_catalog::model::ConditionKind;
 use lictor_catalog::{Index, Node, Status, Store};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -87,8 +88,7 @@ impl SilenceDetector {
             if verdict != old_verdict {
                 rejudged.push(id);
             }
-            let is_critical =
-                || store.check(&node.name, SERF_HEALTH).is_some_and(|check| check.status == Status::Critical);
+            let is_critical = || serf_health(store, &node.name) == Some(Status::Critical);
             let is_suspect = !is_heard && (verdict != Verdict::Failed || !is_critical());
             nodes.push((key, Observation { silence, is_suspect, verdict }));
         }

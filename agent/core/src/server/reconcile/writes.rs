@@ -9,7 +9,7 @@ use lictor_gossip::Member;
 /// In the metadata of each server's instance of `consul`.
 const RAFT_VERSION_META: &str = "raft_version";
 
-pub(super) fn serf_health(store: &Store, node: &NodeName) -> Option<Status> {
+pub(in crate::server) fn serf_health(store: &Store, node: &NodeName) -> Option<Status> {
     store.check(node, SERF_HEALTH).map(|check| check.status)
 }
 
