@@ -5,17 +5,19 @@
 //! It never touches a disk or a socket: the engine's writes and messages are returned as effects, in order.
 
 mod admission;
+mod catch_up;
 mod failover;
 pub(super) mod reconfiguration;
 mod ticks;
 
+use self::catch_up::CatchUp;
 use super::deferred::Deferred;
 use super::disk::DiskMonitor;
 use super::health::ServerHealthTracker;
 use super::lateness::LatenessMonitor;
 use super::log_time::LogClock;
 use super::notices::Notices;
-use super::reads::{CatchUp, Reads};
+use super::reads::Reads;
 use super::replay::ReplayCost;
 use super::sampler::Sampler;
 use crate::effect::{Answer, Effect, Job, Ticket};
@@ -443,29 +445,6 @@ impl Replica {
         self.needs_publish = true;
         self.publish(now, effects);
         Ok(())
-    }
-
-    /// Asks the leader for its commit index, unless this server has caught up.
-    fn request_commit_index(&mut self, now: Instant) {
-        if self.catch_up.done || self.status.leading || self.catch_up.target.is_some() {
-            return;
-        }
-        let request_id = self.reads.next_request_id;
-        self.reads.next_request_id += 1;
-        // Any later answer will do as well: otherwise each answer of a slow leader would come too late.
-        if self.engine.read_index(request_id).is_ok() && self.catch_up.first.is_none() {
-            self.catch_up.first = Some((request_id, now));
-        }
-    }
-
-    /// A server that has started asks without waiting for a tick, since it serves no reads if its leader fails first.
-    /// Returns `true` when the engine has more to do.
-    fn begin_catch_up(&mut self, now: Instant) -> bool {
-        if self.view.caught_up || !self.status.settled || self.catch_up.first.is_some() {
-            return false;
-        }
-        self.request_commit_index(now);
-        self.catch_up.first.is_some()
     }
 
     /// Ends a turn: carries out what the engine asks for, publishes what changed, then answers.
