@@ -30,7 +30,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
 /// # Errors
 /// When the file cannot be read, or holds no text.
 pub fn read_text(path: &Path) -> io::Result<String> {
-    decode(&std::fs::read(path)?).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+    decode(&lictor_base::input::read_file(path)?).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
 /// Decodes standard base64. Line breaks are skipped, and unused bits at the end need not be zero.

@@ -28,7 +28,7 @@ pub(super) fn absolute(path: &str) -> Result<PathBuf, CommandError> {
 }
 
 pub(super) fn read(path: &Path) -> Result<String, CommandError> {
-    fs::read_to_string(path)
+    lictor_base::input::read_utf8(path)
         .map_err(|error| CommandError::Refused(format!("{} cannot be read: {}", path.display(), cause(&error))))
 }
 
