@@ -34,6 +34,8 @@ pub(super) async fn execute<H: Host>(
         Placement::There(leader) => return forward_to_leader(host, request, leader).await,
         Placement::Nowhere(reason) => return Attempt::Unserved(reason),
     }
+    accept_unconfirmed_heartbeat(host, request, caller);
+
     while host.now() < request.deadline {
         let view = match consistent_view(host, host.view(), Consistency::Default, request.deadline).await {
             Ok(view) => view,
@@ -54,6 +56,17 @@ pub(super) async fn execute<H: Host>(
         }
     }
     Attempt::Unserved(Unserved::Busy)
+}
+
+/// A leader without a lease may wait for its quorum longer than the client does, whose application lives all the same.
+fn accept_unconfirmed_heartbeat<H: Host>(host: &H, request: &RequestContext<'_>, caller: &Caller) {
+    let view = host.view();
+    if !view.age(host.now()).is_zero()
+        && let Plan::Write(command, _) = request.plan(host, &view, caller)
+        && let Some(InstanceChange::Heartbeat(id, status, output)) = change_in(&command)
+    {
+        observe(host).heartbeat(id, *status, output, host.now());
+    }
 }
 
 const fn change_in(command: &Command) -> Option<&InstanceChange> {
