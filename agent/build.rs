@@ -34,11 +34,13 @@ fn main() {
             println!("cargo::rerun-if-changed={path}");
         }
     }
+
     // The main thread gets 1 MiB on Windows, and 8 MiB elsewhere.
     if std::env::var_os("CARGO_CFG_WINDOWS").is_some() {
         let is_msvc = std::env::var("CARGO_CFG_TARGET_ENV").is_ok_and(|environment| environment == "msvc");
         println!("cargo::rustc-link-arg-bins={}8388608", if is_msvc { "/STACK:" } else { "-Wl,--stack," });
     }
+
     let revision = std::env::var("LICTOR_REVISION").ok().or_else(described).unwrap_or_default();
     println!("cargo::rustc-env=LICTOR_REVISION={revision}");
 }

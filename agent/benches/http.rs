@@ -29,6 +29,7 @@ fn instance(number: u64) -> Instance {
         create_index: Index(number),
         modify_index: Index(number),
     };
+
     let service = Service {
         node: node.name.clone(),
         id: format!("web-{number}").into(),
@@ -40,6 +41,7 @@ fn instance(number: u64) -> Instance {
         modify_index: Index(number),
         ..Service::default()
     };
+
     let check = |id: &str, service: &Service| Check {
         node: service.node.clone(),
         id: id.into(),
@@ -53,6 +55,7 @@ fn instance(number: u64) -> Instance {
         ..Check::default()
     };
     let checks = vec![Arc::new(check("serfHealth", &service)), Arc::new(check("service:web", &service))];
+
     Instance { node: Arc::new(node), service: Arc::new(service), checks }
 }
 

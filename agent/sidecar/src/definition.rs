@@ -266,11 +266,13 @@ impl Fields {
         if let Some(weight) = options.weight {
             self.set("Weights", json!({"Passing": weight, "Warning": 1}));
         }
+
         if let Some(zone) = &options.zone {
             let mut locality = Self::of(self.take("Locality"));
             locality.set("Zone", zone.as_str());
             self.set("Locality", locality.0);
         }
+
         let mut meta = Self::of(self.take("Meta")).0;
         meta.extend(options.meta.iter().map(|(key, value)| (key.clone(), value.as_str().into())));
         if !options.slow_start.is_zero() {
@@ -283,6 +285,7 @@ impl Fields {
         let mut connect = Self::of(self.take("Connect"));
         let mut sidecar = Self::of(connect.take("SidecarService"));
         let mut proxy = Self::of(sidecar.take("Proxy"));
+
         for UpstreamSpec { service, listen, datacenter, .. } in &options.upstreams {
             let address = listen.ip().to_string();
             let port = listen.port();
@@ -293,11 +296,13 @@ impl Fields {
             proxy.push("Upstreams", upstream);
         }
         sidecar.set("Proxy", proxy.0);
+
         if let Some(port) = options.port {
             sidecar.set("Port", port);
         }
         // It replaces the default TCP check, which takes 10 s to pass. The heartbeat covers the listener.
         sidecar.push("Checks", json!({"Name": format!("Connect Sidecar Aliasing {id}"), "AliasService": id}));
+
         connect.set("SidecarService", sidecar.0);
         self.set("Connect", connect.0);
     }

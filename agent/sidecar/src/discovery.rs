@@ -146,6 +146,7 @@ fn listing(upstream: &Upstream, response: Response) -> Result<Listing, ClientErr
     let response = response.success()?;
     let selection = upstream.name().and_then(|name| name.port.as_ref());
     let instances = lock(&upstream.catalog).apply(&response, false)?;
+
     let mut listing = Listing {
         index: response.index().unwrap_or_default().max(LOWEST_INDEX),
         filtered: response.is_filtered(),
@@ -155,6 +156,7 @@ fn listing(upstream: &Upstream, response: Response) -> Result<Listing, ClientErr
         },
         ..Listing::default()
     };
+
     for instance in instances {
         let port = match selection {
             Some(selection) => selection.of_instance(instance.port, &instance.named_ports, &listing.registered_ports),

@@ -72,6 +72,7 @@ impl Inheritance<'_> {
                 format!("the program keeps the proxy in {name}; unset that, or configure the program to use {listen}");
             return Environment { warnings: vec![warning], bypass: Some(name), ..environment };
         }
+
         for name in HTTPS_VARIABLES {
             let is_replaced = match self.proxy(&[name]) {
                 // Go prefers `HTTP_PROXY`.
@@ -84,6 +85,7 @@ impl Inheritance<'_> {
         }
         let node = self.get("NODE_USE_ENV_PROXY").unwrap_or_else(|| "1".to_owned());
         environment.variables.push(("NODE_USE_ENV_PROXY", node));
+
         let remaining = self.unsupported_proxy(&HTTPS_VARIABLES).or_else(|| self.unsupported_proxy(&["grpc_proxy"]));
         if let Some(name) = remaining {
             environment.warnings.push(format!(
@@ -91,6 +93,7 @@ impl Inheritance<'_> {
                  set grpc_proxy=http://{listen} for gRPC clients"
             ));
         }
+
         // Clients differ in the spelling that they prefer.
         for (name, other) in [("no_proxy", "NO_PROXY"), ("NO_PROXY", "no_proxy")] {
             let hosts = self.get(name).or_else(|| self.get(other)).unwrap_or_default();

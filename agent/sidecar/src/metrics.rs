@@ -81,6 +81,7 @@ pub(crate) fn render(upstreams: &[Arc<Upstream>]) -> String {
             }
         }
     };
+
     for (name, help, value) in SCALARS {
         let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
         family(name, kind, help, &|report| vec![Sample::new("", String::new(), value(report))]);

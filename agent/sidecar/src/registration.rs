@@ -98,6 +98,7 @@ impl<'a, A: Agent> Registration<'a, A> {
                 break;
             }
             self.is_current &= phase != Phase::Restarting;
+
             let step = async {
                 // Started first, so that a slow request does not stretch the interval.
                 let interval = sleep(HEARTBEAT_INTERVAL);
@@ -112,6 +113,7 @@ impl<'a, A: Agent> Registration<'a, A> {
                     Err(error) => sleep(retry.failed(error)).await,
                 }
             };
+
             // A new phase does not wait for a slow request.
             tokio::select! {
                 biased;
@@ -119,6 +121,7 @@ impl<'a, A: Agent> Registration<'a, A> {
                 () = step => {}
             }
         }
+
         if self.was_sent {
             self.finish(retry).await;
         }
@@ -194,6 +197,7 @@ impl<'a, A: Agent> Registration<'a, A> {
         if !self.is_current {
             self.remove_previous().await?;
         }
+
         self.was_sent = true;
         let mut request = Request::put("/v1/agent/service/register");
         let checks_node_address = self.service.checks_node_address && !is_waiting;
@@ -201,6 +205,7 @@ impl<'a, A: Agent> Registration<'a, A> {
         let token_version = self.agent.token_version();
         let body = if is_waiting { self.service.waiting_body() } else { self.service.body.clone() };
         let body = &with_proxy_port(body, self.proxy.get().port);
+
         self.is_waiting = self.is_waiting.filter(|_| !has_other_checks);
         let replaces_checks = !self.is_current || has_other_checks;
         let response = self.agent.send(request.query("replace-existing-checks", replaces_checks).json(body)).await?;
@@ -209,11 +214,13 @@ impl<'a, A: Agent> Registration<'a, A> {
             return Err(ClientError::Invalid(ClientError::from(response).reason()));
         }
         response.success()?;
+
         self.token_version = Some(token_version);
         self.is_waiting = Some(is_waiting);
         if self.is_current {
             return Ok(());
         }
+
         self.is_current = true;
         self.is_healthy = None;
         tracing::info!("registered {:?} as an instance of {:?}", self.service.id, self.service.name);
@@ -294,6 +301,7 @@ impl<'a, A: Agent> Registration<'a, A> {
             .filter(|check| check.status == Status::Critical)
             .max_by_key(|check| reason(check).len());
         let is_healthy = Some(failure.is_none());
+
         let unreachable = if self.service.checks_node_address { failure.and_then(unreachable_address) } else { None };
         if unreachable.is_some() && self.is_healthy == Some(true) {
             // The node may have another address by now.
@@ -309,6 +317,7 @@ impl<'a, A: Agent> Registration<'a, A> {
                 "the program listens on loopback, but not at {address}, where its clients connect; bind it to 0.0.0.0, or give -address or -check"
             );
         }
+
         let has_not_run = self.is_healthy.is_none() && failure.is_some_and(|check| reason(check).is_empty());
         if is_healthy == self.is_healthy || has_not_run {
             return Ok(());

@@ -132,6 +132,7 @@ impl UpstreamSpec {
         let first = parts.next().unwrap_or_default();
         let (port, datacenter) = first.split_once(':').map_or((first, None), |(port, name)| (port, Some(name)));
         let (tag, service) = name.rsplit_once('.').map_or((None, name), |(tag, service)| (Some(tag), service));
+
         if service.is_empty() || tag == Some("") {
             return Err(UpstreamError::Form);
         }
@@ -140,6 +141,7 @@ impl UpstreamSpec {
         }
         let port = port.parse().ok().filter(|port| *port != 0).ok_or_else(|| UpstreamError::Port(port.to_owned()))?;
         let listen = SocketAddr::new(bind, port);
+
         let mut failover = Vec::new();
         for name in datacenter.into_iter().chain(parts).map(str::to_ascii_lowercase) {
             if name.is_empty() || !name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_".contains(letter)) {
@@ -151,6 +153,7 @@ impl UpstreamSpec {
             failover.push(name);
         }
         let datacenter = datacenter.map(|_| failover.remove(0));
+
         Ok(Self {
             tag: tag.map(str::to_owned),
             datacenter,

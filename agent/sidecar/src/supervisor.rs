@@ -142,11 +142,13 @@ impl Supervisor<'_, '_> {
         for warning in warnings {
             tracing::warn!("{warning}");
         }
+
         loop {
             let mut child = program.start(self.settings.grace, variables)?;
             let started = clock::now();
             self.phase.send_replace(Phase::Serving);
             let (code, shutdown) = self.wait(&mut child).await?;
+
             let has_port = self.settings.service.as_ref().is_some_and(|service| service.port != 0);
             if code == 0 && shutdown == Shutdown::NotRequested && has_port && clock::now().since(started) < DAEMON_EXIT
             {
@@ -163,6 +165,7 @@ impl Supervisor<'_, '_> {
                 self.deadline = Some(deadline);
                 return Ok(code);
             }
+
             self.phase.send_replace(Phase::Restarting);
             if clock::now().since(started) >= STABLE_RUN {
                 backoff = RESTART_BACKOFF;
@@ -182,6 +185,7 @@ impl Supervisor<'_, '_> {
         let mut shutdown = Shutdown::NotRequested;
         let mut has_quit = false;
         let mut timer = pin!(sleep(Duration::ZERO));
+
         loop {
             tokio::select! {
                 code = child.wait() => {
@@ -229,6 +233,7 @@ impl Supervisor<'_, '_> {
         }
         service_manager::sidecar_ready();
         self.events.stop().await;
+
         let drain = self.begin_drain();
         let deadline = clock::now() + drain + self.settings.grace;
         let shutdown = async {
@@ -244,6 +249,7 @@ impl Supervisor<'_, '_> {
                 let _ = timeout(self.settings.grace, closed).await;
             }
         };
+
         tokio::select! {
             () = shutdown => self.deadline = Some(deadline.max(clock::now() + self.settings.drain)),
             () = self.events.interrupt() => {}

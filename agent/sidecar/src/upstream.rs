@@ -99,6 +99,7 @@ impl Upstream {
             probe_at: None,
             unserved: 0,
         };
+
         let listeners = vec![spec.listen];
         Self {
             options,
@@ -207,6 +208,7 @@ impl Upstream {
     pub(crate) fn update(&self, listing: Listing) {
         let mut state = self.state();
         let before = (state.index != 0).then(|| (state.balancer.values().len(), state.has_healthy));
+
         state.index = listing.index;
         state.is_current = true;
         state.absence_reason = listing.absence_reason(self.is_in_mesh());
@@ -219,6 +221,7 @@ impl Upstream {
         state.drained = listing.drained;
         let create = |address: &Address| Arc::new(Endpoint::new(address.clone(), Arc::clone(&self.connector)));
         state.balancer.update(clock::now(), listing.instances, create);
+
         let count = state.balancer.values().len();
         let has_healthy = state.has_healthy;
         drop(state);
@@ -444,6 +447,7 @@ impl Lease {
         if matches!(self.progress, Progress::Ended(_)) {
             return;
         }
+
         let now = clock::now();
         let waited = now.since(self.started);
         let is_first = self.progress == Progress::Waiting;
@@ -458,6 +462,7 @@ impl Lease {
             }
             Outcome::Abandoned(_) | Outcome::Stalled(_) => Progress::Ended("cancelled"),
         };
+
         let mut state = self.upstream.state();
         let report = if is_first { Balancer::report } else { Balancer::report_end };
         let ejected = report(&mut state.balancer, now, self.id, outcome);
@@ -467,6 +472,7 @@ impl Lease {
             state.unserved = 0;
         }
         drop(state);
+
         if ejected {
             tracing::warn!(upstream = %self.upstream.spec, "ejected {} after repeated failures", self.endpoint.address);
         }

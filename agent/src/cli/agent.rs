@@ -52,6 +52,7 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
 fn with_invitation(mut args: AgentArgs) -> Result<AgentArgs, CommandError> {
     let env = |name: &str| std::env::var(name).ok();
     let Some((variable, _)) = Invitation::variable(env) else { return Ok(args) };
+
     let settings = Preview::read(&with_environment(args.clone()));
     let has_own =
         ["auto_config.intro_token", "auto_config.intro_token_file"].iter().any(|key| settings.text(key).is_some());
@@ -66,6 +67,7 @@ fn with_invitation(mut args: AgentArgs) -> Result<AgentArgs, CommandError> {
         console::write(LogLevel::Warn, &format!("==> Warning: {variable} is ignored: {obstacle}"));
         return Ok(args);
     }
+
     let data_dir = settings.text("data_dir").or_else(|| settings.text("default_data_dir"));
     let data_dir = data_dir.map_or_else(fs::data_dir, PathBuf::from);
     match Invitation::read(None, env) {

@@ -9,6 +9,7 @@ pub(crate) fn normalise(root: &Command, argv: impl IntoIterator<Item = String>) 
     let mut out = Vec::new();
     let mut command = root;
     let mut argv = argv.into_iter();
+
     while let Some(word) = argv.next() {
         let Some(flag) = flag(&word) else {
             match command.find_subcommand(&word) {
@@ -24,6 +25,7 @@ pub(crate) fn normalise(root: &Command, argv: impl IntoIterator<Item = String>) 
             out.extend(argv);
             return out;
         };
+
         let (name, value) = flag.split_once('=').map_or((flag, None), |(name, value)| (name, Some(value)));
         match (name, value, find(command, name)) {
             ("h" | "help", _, _) => out.push("--help".to_owned()),

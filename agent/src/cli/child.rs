@@ -75,6 +75,7 @@ impl Program {
             std::future::pending::<()>().await;
         };
         tokio::pin!(feed);
+
         let mut stop_requested = false;
         loop {
             tokio::select! {

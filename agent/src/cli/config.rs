@@ -189,6 +189,7 @@ fn delete(matches: &ArgMatches, environment: &Environment) -> Result<Output, Com
         (false, 1..) => return usage("Cannot specify -modify-index without -cas"),
         _ => {}
     }
+
     let client = environment.client(matches)?;
     let response = client.send_ok(Request::delete(&id.path()).queries(cas_query(matches)));
     let context = CommandError::context(format!("Error deleting config entry {id}"));

@@ -29,6 +29,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         (None, true) => ("/v1/agent/drain/node".to_owned(), "the node".to_owned()),
         _ => return Err(CommandError::Usage("Exactly one of -service or -node must be provided".to_owned())),
     };
+
     let given = |name: &'static str| Some((name, matches.get_one::<String>(name)?.clone()));
     let query: Vec<_> = PARAMS.into_iter().filter_map(given).collect();
     let (method, action, done) = match (is_on(matches, "undo"), query.first()) {
@@ -36,6 +37,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         (true, None) => (Method::DELETE, "ending the drain of", "Ended the drain of"),
         (false, _) => (Method::PUT, "draining", "Drained"),
     };
+
     let client = environment.client(matches)?;
     if let Err(error) = client.send_ok(Request::new(method, &path).queries(query)) {
         let unknown = service.filter(|_| error.is_not_found());
@@ -43,6 +45,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             unknown.and_then(|id| maint::nearest_service(&client, &id).filter(|suggestion| *suggestion != id));
         return Err(CommandError::context(format!("Error {action} {subject}"))(error).hint(suggestion));
     }
+
     let span = flag_value(matches, "for").map(|span| format!(" for {span}")).unwrap_or_default();
     Ok(Output::line(format!("{done} {subject}{span}")))
 }

@@ -25,11 +25,13 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     if text("tag").is_some() && text("service").is_none() {
         return Err(CommandError::Usage("Cannot provide tag filter without service filter.".to_owned()));
     }
+
     let mut payload = matches.get_many::<String>("payload").into_iter().flatten();
     let body = payload.next().map(|payload| payload.clone().into_bytes()).unwrap_or_default();
     if payload.next().is_some() {
         return Err(CommandError::Usage("Too many command line arguments.".to_owned()));
     }
+
     let filters = ["node", "service", "tag"].into_iter();
     let query: Vec<(&str, String)> = filters.filter_map(|name| Some((name, text(name)?.clone()))).collect();
     let client = environment.client(matches)?;

@@ -29,11 +29,13 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let [node] = nodes[..] else {
         return Err(CommandError::Usage("A single node name must be specified to force leave.".to_owned()));
     };
+
     let flags = ["prune", "wan"].into_iter().filter(|name| matches.get_one::<bool>(name) == Some(&true));
     let query: Vec<(&str, String)> = flags.map(|name| (name, String::new())).collect();
     let client = environment.client(matches)?;
     let path = format!("/v1/agent/force-leave/{}", client::escape(node));
     let response = client.send_ok(Request::put(&path).queries(query));
+
     let wan = is_on(matches, "wan");
     let has_responded = matches!(response, Ok(_) | Err(ClientError::Status { .. }));
     // No member changes such a node, although a former one may still have its name.
@@ -45,6 +47,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             return deregister(&client, node, status);
         }
     }
+
     let Err(error) = response else { return Ok(Output::default()) };
     let mut hint = None;
     if has_responded

@@ -42,6 +42,7 @@ pub(crate) fn indented(json: &str, indent: &str) -> String {
         out.push('\n');
         out.push_str(&indent.repeat(depth));
     };
+
     for c in json.chars() {
         if in_string {
             out.push(c);
@@ -52,12 +53,14 @@ pub(crate) fn indented(json: &str, indent: &str) -> String {
         if c.is_ascii_whitespace() {
             continue;
         }
+
         let closes = matches!(c, '}' | ']');
         depth = depth.saturating_sub(closes.into());
         // An empty object or list stays on its line.
         if closes != std::mem::take(&mut was_opened) {
             new_line(&mut out, depth);
         }
+
         out.push(c);
         match c {
             '"' => in_string = true,

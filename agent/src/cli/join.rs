@@ -26,6 +26,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     }
     let wan = matches.get_one::<bool>("wan") == Some(&true);
     let query: &client::Query = if wan { &[("wan", "1".to_owned())] } else { &[] };
+
     let client = environment.client(matches)?;
     let mut joined = 0;
     let mut output = Output::default();
@@ -38,6 +39,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             }
         }
     }
+
     if joined == 0 {
         output.stderr.push_str("Failed to join any nodes.\n");
         output.code = 1;

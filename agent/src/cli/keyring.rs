@@ -57,12 +57,14 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         .into_iter()
         .filter_map(|(name, method, heading)| Some((flag_value(matches, name)?, method, heading)))
         .collect();
+
     if let Some(factor) = flag_value(matches, "relay-factor")
         && !factor.parse().is_ok_and(|factor: u8| factor <= 5)
     {
         let text = "Error parsing relay factor: Relay factor must be in range: [0, 5]";
         return Err(CommandError::Usage(text.to_owned()));
     }
+
     let (heading, result) = match (&lists[..], &changes[..], is_on(matches, "rotate")) {
         ([], [], true) => return rotate(&environment.client(matches)?),
         ([primary], [], false) => {
@@ -86,6 +88,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         }
         _ => return Err(CommandError::Usage("Only a single action is allowed".to_owned())),
     };
+
     Ok(match result {
         Ok((listing, stderr)) => Output { stderr, ..Output::text(heading + &listing) },
         Err(error) => Output { stdout: heading.into_bytes(), ..Output::stderr_line(format_args!("error: {error}"), 1) },

@@ -76,12 +76,14 @@ impl Settings {
         let number = |name: &str| matches.get_one::<i64>(name).and_then(|number| u32::try_from(*number).ok());
         let limit = number("n").filter(|limit| *limit > 0);
         let limit = limit.ok_or_else(|| usage("Lock holder limit must be positive"))?;
+
         let mut words = matches.get_many::<String>("words").into_iter().flatten().cloned();
         let prefix = clean_prefix(&words.next().unwrap_or_default());
         let words: Vec<String> = words.collect();
         if prefix.is_empty() || words.is_empty() {
             return Err(usage("Key prefix and child command must be specified"));
         }
+
         let retries = match number("monitor-retry") {
             Some(retries) => retries,
             None if matches.contains_id("monitor-retry") => {
@@ -94,6 +96,7 @@ impl Settings {
         // Others can read the session, and the program's arguments may be secret.
         let name = name.unwrap_or_else(|| format!("Consul lock at '{prefix}'"));
         let timeout = ["timeout", "try"].into_iter().find_map(|name| matches.get_one::<Duration>(name)).copied();
+
         Ok(Self {
             prefix,
             limit,
@@ -127,6 +130,7 @@ async fn hold(client: &Client, settings: &Settings) -> Result<Output, CommandErr
         1 => settings.log(format_args!("Setting up lock at path: {prefix}/.lock")),
         _ => settings.log(format_args!("Setting up semaphore (limit {limit}) at prefix: {prefix}")),
     }
+
     // From here on no signal ends this process before the lock is released.
     let mut signals = child::signals().map_err(failed("Lock setup failed"))?;
     let opened = Lock::open(client, Slots::new(prefix, *limit), Session::new(&settings.name), settings.retries).await;
@@ -134,6 +138,7 @@ async fn hold(client: &Client, settings: &Settings) -> Result<Output, CommandErr
         ClientError::Status { .. } => CommandError::context("Lock setup failed")(error),
         _ => CommandError::context("Error querying Consul agent")(error),
     })?;
+
     settings.log("Attempting lock acquisition");
     let acquired = tokio::select! {
         biased;
@@ -147,6 +152,7 @@ async fn hold(client: &Client, settings: &Settings) -> Result<Output, CommandErr
         Some(Err(error)) => Err(failed("Lock acquisition failed")(error)),
         None => Err(CommandError::Refused("Shutdown triggered or timeout during lock acquisition".to_owned())),
     };
+
     // The same failure may happen again.
     if outcome.is_err() {
         lock.stop_retrying();

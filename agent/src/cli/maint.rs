@@ -44,6 +44,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     if !enable && !disable && text("service").is_some() {
         return usage("Service requires either -enable or -disable");
     }
+
     let format = Format::read(matches)?;
     let client = environment.client(matches)?;
     if !enable && !disable {
@@ -54,6 +55,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             Format::Json => Output { stderr, ..format::json(&found) },
         });
     }
+
     let current = || maintenance_of(&client, text("service")).map(|found| already_enabled(found, text("service")));
     let before = if enable { current()? } else { None };
     // Also sent if there is maintenance: it may be a drain, which this replaces.

@@ -52,8 +52,10 @@ pub(crate) fn answer(bytes: &[u8]) -> Verdict {
     let agent = AGENT.get_or_init(Agent::start);
     let _one_at_a_time = lock(&agent.turn);
     *lock(agent.body) = bytes.to_vec();
+
     let environment = Environment { env: |_| None, bold: false, consul: false, saw_filtered: Default::default() };
     let root = root(|name| LINES.iter().any(|line| line.split(' ').any(|word| word == name)));
+
     let mut verdict = Err(String::new());
     for line in LINES {
         let address = format!("-http-addr={}", agent.address);

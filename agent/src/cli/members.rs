@@ -35,6 +35,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let pattern = matches.get_one::<String>("status").map_or(".*", String::as_str);
     let status = regex_lite::Regex::new(&format!("^(?:{pattern})$"))
         .map_err(|error| CommandError::Usage(format!("Failed to compile status regexp: {error}")))?;
+
     let mut query = vec![("segment", "_all".to_owned())];
     if let Some(segment) = matches.get_one::<String>("segment") {
         query[0].1.clone_from(segment);
@@ -43,11 +44,13 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         query.push(("wan", "1".to_owned()));
     }
     query.extend(matches.get_one::<String>("filter").map(|filter| ("filter", filter.clone())));
+
     let format = Format::read(matches)?;
     let client = environment.client(matches)?;
     let found: Option<Vec<Member>> =
         client.get("/v1/agent/members", &query).map_err(CommandError::context("Error retrieving members"))?;
     let found = sorted(found.unwrap_or_default(), &status);
+
     let code = if found.is_empty() { NO_MATCH_CODE } else { 0 };
     if format == Format::Json {
         return Ok(Output { code, ..format::json(&found) });

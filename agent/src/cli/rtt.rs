@@ -58,10 +58,12 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             "Node names must be specified as <node name>.<datacenter> with -wan".to_owned(),
         ));
     }
+
     let client = environment.client(matches)?;
     let to = to.cloned().map_or_else(|| own_name(&client, wan), Ok)?;
     let placed = if wan { servers(&client) } else { client.get("/v1/coordinate/nodes", &[]) };
     let placed = placed.map_err(CommandError::context("Error getting coordinates"))?;
+
     let locate = |node: &str| {
         coordinate_of(&placed, node).ok_or_else(|| {
             let cause = if nodes::is_without_gossip(&client, node) { ": its agent has disable_gossip" } else { "" };

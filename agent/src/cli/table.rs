@@ -53,6 +53,7 @@ pub(crate) fn render_toned(heads: &[&str], rows: &[Vec<String>], bold: bool, ton
     for column in table.column_iter_mut() {
         column.set_padding((0, 2));
     }
+
     let mut out = String::new();
     let above = usize::from(!heads.is_empty());
     for (position, line) in table.lines().enumerate() {

@@ -54,6 +54,7 @@ pub(crate) fn ca(matches: &ArgMatches, _: &Environment) -> Result<Output, Comman
     if !limited && !more.is_empty() {
         return Err(CommandError::Usage("-additional-name-constraint requires -name-constraint".to_owned()));
     }
+
     let new = CaOptions {
         name: flag_value(matches, "common-name").unwrap_or_default(),
         days: valid_days(matches)?,
@@ -64,6 +65,7 @@ pub(crate) fn ca(matches: &ArgMatches, _: &Environment) -> Result<Output, Comman
         },
         trust_domain,
     };
+
     let [certificate, key] = authority_files(&domain);
     free([&certificate, &key])?;
     let created = agents::generate_ca(&new, now()).map_err(refused)?;
@@ -102,6 +104,7 @@ pub(crate) fn cert(matches: &ArgMatches, _: &Environment) -> Result<Output, Comm
     if node.is_some() && kind != "server" {
         return Err(CommandError::Usage("-node requires -server".to_owned()));
     }
+
     let name = format!("{kind}.{datacenter}.{}", domain.trim_end_matches('.'));
     let mut names = vec![name.clone()];
     names.extend(node.map(|node| format!("{node}.{name}")));
@@ -116,6 +119,7 @@ pub(crate) fn cert(matches: &ArgMatches, _: &Environment) -> Result<Output, Comm
         addresses.push(address);
     }
     let new = CertificateOptions { names, addresses, days: valid_days(matches)?, for_agents: kind != "cli" };
+
     let [authority, key] = authority_files(&domain);
     let authority = flag_value(matches, "ca").unwrap_or(authority);
     let key = flag_value(matches, "key").unwrap_or(key);
@@ -128,6 +132,7 @@ pub(crate) fn cert(matches: &ArgMatches, _: &Environment) -> Result<Output, Comm
     // `certify` does not say what is wrong with a key.
     PrivateKey::from_pem(&signer.key).map_err(|error| CommandError::Refused(format!("{key}: {error}")))?;
     let created = agents::certify(&new, &signer, now()).map_err(refused)?;
+
     let files = (0..).map(|number| {
         let stem = format!("{datacenter}-{kind}-{domain}-{number}");
         [format!("{stem}.pem"), format!("{stem}-key.pem")]
@@ -135,6 +140,7 @@ pub(crate) fn cert(matches: &ArgMatches, _: &Environment) -> Result<Output, Comm
     let free = files.into_iter().find(|files| files.iter().all(|file| !Path::new(file).exists()));
     let [certificate, own_key] = free.unwrap_or_default();
     let saved = save(&created, &certificate, &own_key)?;
+
     let warning = if kind == "server" { SERVER_WARNING } else { "" };
     let mut stdout = format!("{warning}==> Using {authority} and {key}\n").into_bytes();
     stdout.extend(saved.stdout);

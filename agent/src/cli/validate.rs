@@ -37,6 +37,7 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
     if let Some(&pid) = matches.get_one("pid") {
         return check_agent(pid).map(|()| valid(quiet));
     }
+
     let paths: Vec<PathBuf> = matches.get_many("paths").into_iter().flatten().cloned().collect();
     if paths.is_empty() {
         return Err(CommandError::Usage("Must specify at least one config file or directory".to_owned()));
@@ -48,6 +49,7 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
         Some((_, format)) => format,
         None => None,
     };
+
     let args = AgentArgs { paths, format, ..AgentArgs::default() };
     if config::has_only_definitions(&args) {
         return check_definitions(args, &host::gather(), quiet);
@@ -127,12 +129,14 @@ pub(super) fn warnings(args: &AgentArgs, here: &Host) -> Result<Vec<String>, Com
         (Err(_), Ok(resolved)) => (resolved, None),
         (Err(error), Err(_)) => return Err(invalid(error)),
     };
+
     watches::read(&resolved).map_err(invalid)?;
     let mut local = Vec::from_iter(local_error.map(|error| error.to_string()));
     match preflight::check(&resolved) {
         Err(error) if error.is_local() => local.push(error.to_string()),
         result => result.map_err(invalid)?,
     }
+
     let mut warnings = resolved.warnings.clone();
     warnings.extend(local.iter().map(|error| format!("on this machine no agent would start with it: {error}")));
     warnings.extend(lictor_runtime::tls::problems(&resolved.tls).iter().map(|problem| format!("TLS: {problem}")));

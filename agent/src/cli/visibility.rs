@@ -27,12 +27,14 @@ pub(super) fn explain_empty(mut output: Output, root: &ArgMatches, environment: 
     let path = Vec::from_iter(commands.iter().map(|(name, _)| *name)).join(" ");
     let Some((_, resource)) = LISTS.iter().find(|(list, _)| *list == path) else { return output };
     let Some((_, matches)) = commands.last() else { return output };
+
     let text = output.stdout.trim_ascii();
     let is_table_header = output.styled && !text.contains(&b'\n');
     let is_empty = is_table_header || matches!(text, b"" | b"[]" | b"{}");
     if !is_empty || output.stderr == maint::FILTERED {
         return output;
     }
+
     let prefix = matches.try_get_one::<String>("words").ok().flatten().map_or("", |key| key.trim_start_matches('/'));
     // Responses do not tell an anonymous caller that they are filtered.
     let is_denied_without_token = || {
@@ -46,6 +48,7 @@ pub(super) fn explain_empty(mut output: Output, root: &ArgMatches, environment: 
         let client = Client::new(options).ok()?;
         client.block_on(client.may_read(&[(resource, prefix)])).ok().map(|is_allowed| !is_allowed)
     };
+
     if environment.saw_filtered.load(Relaxed) {
         output.stderr += "ACLs have hidden results that the token may not read.\n";
     } else if is_denied_without_token() == Some(true) {

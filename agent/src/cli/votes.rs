@@ -89,6 +89,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         .collect();
     let checks: Vec<MonitoredCheck> =
         client.get(PATH, &query).map_err(CommandError::context("Error reading the votes"))?;
+
     if format == Format::Json {
         return Ok(format::json(&checks));
     }
@@ -97,6 +98,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             "No monitored check is visible. Monitors may be missing, consul-esm may be running, or the token may not read them.",
         ));
     }
+
     let mut rows = Vec::new();
     for MonitoredCheck { node, check_id, status, problem, votes, .. } in &checks {
         let row = |monitor: &str, vote: &str, output: &str| {

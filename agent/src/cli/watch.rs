@@ -81,6 +81,7 @@ impl WatchQuery {
         let text = |name: &str| matches.get_one::<String>(name).filter(|text| !text.is_empty()).cloned();
         let usage = |text: &str| CommandError::Usage(text.to_owned());
         let kind = text("type").ok_or_else(|| usage("Watch type must be specified"))?;
+
         let mut query = Vec::new();
         let (flags, path, form): (&[&str], String, PayloadForm) = match kind.as_str() {
             "key" => {
@@ -129,11 +130,13 @@ impl WatchQuery {
             }
             other => return Err(CommandError::Usage(format!("Unsupported watch type: {other}"))),
         };
+
         for flag in ["key", "prefix", "service", "tag", "passingonly", "state", "name", "filter"] {
             if matches.contains_id(flag) && !flags.contains(&flag) {
                 return Err(CommandError::Usage(format!("-{flag} means nothing with -type={kind}")));
             }
         }
+
         query.extend(text("filter").map(|filter| ("filter", filter)));
         let prefix = text("prefix").map(|prefix| ("key", prefix.trim_start_matches('/').to_owned()));
         let subject = text("service").map(|service| ("service", service)).or(prefix);
@@ -201,6 +204,7 @@ impl WatchState {
                 None => return Ok(None),
             },
         };
+
         let was_filtered = std::mem::replace(&mut self.filtered, response.is_filtered());
         if self.payload.as_ref() == Some(&payload)
             && (form != PayloadForm::List || was_filtered == response.is_filtered())

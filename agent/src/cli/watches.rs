@@ -162,6 +162,7 @@ impl Watch {
                 flag => flags.extend(listed(value).iter().map(|value| format!("--{flag}={}", plain(value)))),
             }
         }
+
         let command = watch::arguments(Command::new("watch")).no_binary_name(true);
         let matches =
             command.try_get_matches_from(flags).map_err(|error| match error.get(ContextKind::InvalidArg) {
@@ -172,6 +173,7 @@ impl Watch {
             })?;
         let watched = WatchQuery::read(&matches)?;
         let client = Options::read(&matches, &|_| None).and_then(Client::new)?;
+
         let handler = match (kind.as_str(), program, http) {
             ("script", Some(program), _) => Handler::Program(program),
             ("script", None, _) => return Err(DefinitionError::NoProgram),
@@ -224,6 +226,7 @@ impl Handler {
         let mut timeout = REQUEST_TIMEOUT;
         let mut skip_verify = false;
         let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
+
         for (key, value) in config {
             let wrong = |source| HttpConfigError::Value { key: key.clone(), source };
             match (key.to_lowercase().as_str(), value) {
@@ -249,6 +252,7 @@ impl Handler {
                 _ => return Err(HttpConfigError::UnknownKey(key.clone())),
             }
         }
+
         let url = url.ok_or(HttpConfigError::NoPath)?;
         let tls = lictor_pki::client::config(
             if skip_verify { ServerTrust::Anyone } else { ServerTrust::System },

@@ -48,13 +48,16 @@ pub(super) fn template(bytes: &[u8]) -> Verdict {
     let regexp = line();
     let name = line();
     let string = line();
+
     let service = ServiceQuery { service: string.clone(), tags: vec![string], ..ServiceQuery::default() };
     let template = Template { prefix_match: true, regexp, remove_empty_tags: true };
     let query = PreparedQuery { id: SESSION, template, service, ..PreparedQuery::default() };
+
     let own = query.rendered("");
     let other = query.rendered(&name);
     assert_eq!(own.as_ref().err(), other.as_ref().err(), "the same fault whatever the name");
     other.map_err(|bad| bad.to_string())?;
+
     let mut store = small();
     let create = PreparedCommand::Create(Box::new(PreparedQuery { id: Uuid::from_u128(8), ..query }));
     store.apply(Index(99), &Entry { time_ms: 1, id: 1, command: Command::Prepared(create) });
@@ -112,6 +115,7 @@ fn commands() -> Vec<Command> {
         ..Session::default()
     };
     let set = |key: &str| KvCommand::Set { key: key.to_owned(), value: Bytes::from_static(b"value"), flags: 1 };
+
     vec![
         Command::Register(Box::new(Register { node, ..Register::default() })),
         Command::Register(Box::new(registration())),

@@ -89,6 +89,7 @@ pub(super) fn catalog(bytes: &[u8]) -> Verdict {
     if service.is_empty() || node.is_empty() {
         return Err("a service and a node have names".to_owned());
     }
+
     let node = Node {
         name: node.as_str().into(),
         address,
@@ -107,6 +108,7 @@ pub(super) fn catalog(bytes: &[u8]) -> Verdict {
         meta: [(key, value)].into(),
         ..Service::default()
     };
+
     let mut store = super::catalog::small();
     let asked_for = [
         format!("{}.service.consul.", &*service.name),
@@ -118,6 +120,7 @@ pub(super) fn catalog(bytes: &[u8]) -> Verdict {
     ];
     let register = Register { node, service: Some(service), ..Register::default() };
     store.apply(Index(9), &Entry { time_ms: 1, id: 1, command: Command::Register(Box::new(register)) });
+
     let mut accepted = false;
     for name in &asked_for {
         for kind in [RecordType::A, RecordType::AAAA, RecordType::SRV, RecordType::TXT, RecordType::ANY, RecordType::NS]

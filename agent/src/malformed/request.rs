@@ -100,6 +100,7 @@ fn written(store: &Store, command: Command, how: lictor_api::call::WriteAnswer) 
     assert_round_trip(&entry, Entry::encode, Entry::decode);
     let mut store = store.clone();
     let applied = store.apply(Index(99), &entry);
+
     for query in [
         "/v1/catalog/nodes",
         "/v1/catalog/services",
@@ -122,6 +123,7 @@ fn written(store: &Store, command: Command, how: lictor_api::call::WriteAnswer) 
                 is_sound(&answer::read_reply(&read, found.index, &found.encoded, answer::Freshness::default(), false));
         }
     }
+
     is_sound(&answer::write_reply(&applied.outcome, how, false, ("dc1", Store::default().acl())))
 }
 

@@ -85,15 +85,18 @@ pub(super) fn messages() -> Seeds {
         agent: Some("n1".into()),
     };
     let command = Command::Kv(KvCommand::Set { key: "a".to_owned(), value: Bytes::from_static(b"v"), flags: 3 });
+
     let scope = Scope::Service("web".to_owned());
     let history = Some(History { cluster: Uuid::from_u128(7), restore: Some(2) });
     let stamp = Stamp { history, index: Some(Index(9)), age: Duration::from_millis(40) };
     let content = Content::Rows { scope: scope.clone(), whole: false, fingerprint: 7 };
     let view = WatchedView { scope: scope.clone(), known: Some((7, Index(3))) };
     let fetch = ViewRequest { sent: 5, scope: scope.clone(), token: "secret".to_owned().into(), max_age: stamp.age };
+
     let version = SharedVersion { cluster: Uuid::from_u128(7), restore: None, index: Index(9) };
     let changes = vec![SharedChange::DeleteAcl(AclKey::Token(Uuid::from_u128(3)))];
     let shared = wan::SharedUpdate { version, is_full: false, changes, roots: None, has_acls: true };
+
     vec![
         ("wan-hello", encode(&wan::Greeting { from: hello.clone(), to: "dc2".to_owned() }).to_vec()),
         ("wan-call", encode(&wan::Request::Call { call: call.clone().into(), budget_ms: 7, shared: true }).to_vec()),

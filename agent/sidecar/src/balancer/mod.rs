@@ -147,6 +147,7 @@ impl<T> Balancer<T> {
         if !tried.is_empty() || now >= self.refresh_at {
             self.refresh(now, tried);
         }
+
         let last = self.candidates.last()?;
         let total = last.start + last.weight;
         let point = self.rng.below(total);
@@ -158,12 +159,14 @@ impl<T> Balancer<T> {
                 chosen = second;
             }
         }
+
         if self.members[chosen.member].is_on_trial(now) {
             self.trial_gap = 1 + self.rng.below(TRIAL_GAP_MAX);
             self.invalidate();
         } else {
             self.trial_gap = self.trial_gap.saturating_sub(1);
         }
+
         let member = &mut self.members[chosen.member];
         member.begin(now);
         Some((member.id, &member.value))
@@ -199,6 +202,7 @@ impl<T> Balancer<T> {
             Outcome::Stalled(_) => return false,
             _ => {}
         }
+
         self.members[position].observe(now, outcome);
         match (outcome, self.usual_latency) {
             (Outcome::Success(latency) | Outcome::Started(latency), usual) => {
@@ -219,6 +223,7 @@ impl<T> Balancer<T> {
             }
             _ => {}
         }
+
         self.members[position].count(outcome, has_started);
         match outcome {
             _ if self.members[position].suspicion.is_some() => {}
@@ -228,6 +233,7 @@ impl<T> Balancer<T> {
             Outcome::Abandoned(waited) if waited >= HANG_MIN => self.recent.push(false),
             _ => {}
         }
+
         self.members[position].is_outlier() && self.suspect(now, position)
     }
 

@@ -81,6 +81,7 @@ impl HttpSettings {
         if head.headers.get_all(HOST).iter().nth(1).is_some() {
             return Err(invalid("the request has several hosts"));
         }
+
         // A lenient service might read these as another method, or find another request in the body.
         if head.method.as_str().bytes().any(|byte| byte.is_ascii_lowercase()) {
             return Err(invalid("the request's method is not in upper case"));
@@ -91,6 +92,7 @@ impl HttpSettings {
         {
             return Err(invalid("the only transfer coding is chunked"));
         }
+
         if let Some(authority) = head.uri.authority() {
             head.headers.remove(HOST);
             if head.version != Version::HTTP_2 {
@@ -98,6 +100,7 @@ impl HttpSettings {
                 head.uri = head.uri.path_and_query().cloned().map_or_else(Uri::default, Uri::from);
             }
         }
+
         if self.underscores != Underscores::Allow {
             let names: Vec<_> = head.headers.keys().filter(|name| name.as_str().contains('_')).cloned().collect();
             for name in names {
@@ -107,6 +110,7 @@ impl HttpSettings {
                 head.headers.remove(name);
             }
         }
+
         let path = head.uri.path();
         let bad_path = || invalid("the request's path is not acceptable");
         if !(path.starts_with('/') || (path == "*" && head.method == Method::OPTIONS)) {
@@ -279,6 +283,7 @@ impl Router for Client {
             Some(value) => head.headers.insert(CLIENT_CERT, value.clone()),
             None => head.headers.remove(CLIENT_CERT),
         };
+
         if let Err(denial) = config.policy.authorize_request(&self.source, head) {
             self.inbound.record_denial(&config, "request", &self.source, &denial);
             let reason = format!("{:?} denies this request from {:?}", self.inbound.service, self.source);

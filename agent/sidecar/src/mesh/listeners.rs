@@ -104,6 +104,7 @@ impl<'a> Listeners<'a> {
                 Err(problem) => warnings.push(format!("the upstream {name:?} is not served: {problem}")),
             }
         }
+
         match public_settings(&snapshot.registration) {
             Ok((address, _)) if address.port() == 0 => self.deny_inbound(),
             Ok((address, settings)) => {
@@ -117,6 +118,7 @@ impl<'a> Listeners<'a> {
                 warnings.push(format!("no incoming connection is accepted: {problem}"));
             }
         }
+
         self.context.proxy.registry.declared.store(Arc::new(self.targets.finish()));
         self.listeners.retain(|address, listener| match (handlers.get(address), &listener.handler) {
             (Some(Handler::Inbound(new)), Handler::Inbound(old)) => Arc::ptr_eq(new, old),

@@ -10,6 +10,7 @@ const LENGTH_MAX: usize = 256;
 pub fn path(bytes: &[u8]) -> Verdict {
     let target = http::uri::PathAndQuery::try_from(bytes).map_err(|error| error.to_string())?;
     let path = Some(target.path()).filter(|path| path.starts_with('/')).ok_or("the path is not absolute")?;
+
     for escaped_slashes in
         [EscapedSlashes::Keep, EscapedSlashes::Reject, EscapedSlashes::Redirect, EscapedSlashes::Unescape]
     {
@@ -28,6 +29,7 @@ pub fn path(bytes: &[u8]) -> Verdict {
             assert!(!merges_slashes || !result.contains("//"), "{result}");
         }
     }
+
     let Normalized::Forward(path) = Normalization::default().apply(path) else {
         return Err("the path is rejected".to_owned());
     };

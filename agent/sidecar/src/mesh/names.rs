@@ -107,6 +107,7 @@ async fn follow<'a>(
     if discovery::is_dotted(agent, &spec).await {
         spec = spec.dotted().unwrap_or(spec);
     }
+
     let watched = spec.clone();
     let open = move |resource: &Resource| match resource {
         Resource::Registration(_) => {
@@ -129,6 +130,7 @@ async fn follow<'a>(
             snapshots::watch(agent, resource)
         }
     };
+
     let mut targets = Targets::new(context, Some(name.clone()));
     let resolutions = lictor_mesh::follow(Source::Id(String::new()), open).map(move |snapshot| -> Resolution {
         let config =

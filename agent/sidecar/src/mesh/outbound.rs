@@ -42,6 +42,7 @@ impl OutboundConfig {
         let keep_alive = if ends_at_proxy { KeepAlive::MeshProxy } else { KeepAlive::Server };
         let is_http = is_http(&chain.protocol) || forces_http;
         let protocol = if is_http { Protocol::Http } else { Protocol::Tcp };
+
         let targets = chain.targets.iter().map(|(id, target)| {
             let tag = Some(target.service_subset.clone()).filter(|subset| !subset.is_empty());
             let datacenter = Some(target.datacenter.clone()).filter(|name| !name.is_empty() && name != own_datacenter);
@@ -56,6 +57,7 @@ impl OutboundConfig {
             balancers.update(key, listing(instances, target.subset.only_passing))
         });
         let targets = targets.collect();
+
         let table = RouteTable::new(chain, Rng::new(clock::now().0).number() as u32);
         warnings.extend(table.problem.iter().map(|problem| format!("{problem}; requests that reach it fail")));
         if chain.nodes.values().filter_map(|node| node.load_balancer.as_ref()).any(|balancer| balancer.is_hash_based())
@@ -65,6 +67,7 @@ impl OutboundConfig {
                 chain.service_name
             ));
         }
+
         Self { service: chain.service_name.clone(), is_http, table, targets }
     }
 

@@ -40,6 +40,7 @@ impl Normalization {
         if is_plain(path) {
             return Normalized::Forward(path.into());
         }
+
         let unescaped = unescape(path, |byte| matches!(byte, b'/' | b'\\'));
         let has_escaped_slash = unescaped != path;
         let mut path = match self.escaped_slashes {
@@ -48,6 +49,7 @@ impl Normalization {
             EscapedSlashes::Keep | EscapedSlashes::Reject => path.to_owned(),
             EscapedSlashes::Redirect | EscapedSlashes::Unescape => unescaped,
         };
+
         if !self.is_disabled {
             let is_unreserved = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
             path = remove_dots(&unescape(&path, is_unreserved).replace('\\', "/"));
@@ -55,6 +57,7 @@ impl Normalization {
         if self.merges_slashes {
             path = merge_slashes(&path);
         }
+
         if has_escaped_slash && self.escaped_slashes == EscapedSlashes::Redirect {
             // A location that begins with two slashes would name another host.
             return Normalized::Redirect(format!("/{}", path.trim_start_matches(['/', '\\'])));

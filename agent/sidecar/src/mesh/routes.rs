@@ -110,6 +110,7 @@ impl Route {
         let any = HttpMatch::default();
         let settings = route.definition.destination.clone().unwrap_or_default();
         let matcher = Matcher::of_route(route.definition.http().unwrap_or(&any))?;
+
         let next = node(&route.next_node)?;
         let mut destinations = Vec::new();
         let mut weight_end = 0;
@@ -126,6 +127,7 @@ impl Route {
                 weight_end,
             )?);
         }
+
         Ok(Self { matcher, prefix_rewrite: settings.prefix_rewrite, destinations, position: seed.into() })
     }
 
@@ -151,6 +153,7 @@ impl Destination {
         let ids = [&resolver.target].into_iter().chain(resolver.failover.iter().flat_map(|failover| &failover.targets));
         let position =
             |id: &String| chain.targets.keys().position(|key| key == id).ok_or_else(|| RouteError::Target(id.clone()));
+
         // A negative time means no limit.
         let timeout = [route.request_timeout.0, resolver.request_timeout.0].into_iter().find(|nanos| *nanos != 0);
         // The route's changes come last, and so take precedence.
@@ -163,6 +166,7 @@ impl Destination {
             retries: retries(route),
             response_headers: changes([&split.response_headers, &route.response_headers])?,
         };
+
         Ok(Self {
             weight_end,
             targets: ids.map(position).collect::<Result<_, _>>()?,

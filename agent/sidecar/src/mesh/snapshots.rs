@@ -34,6 +34,7 @@ fn unregistered<'a>(agent: &'a impl Agent, given: &'a Registration) -> Snapshots
         datacenter: None,
     };
     let mut chains = watch(agent, resource.clone());
+
     let mut current = None;
     let mut snapshots = stream::pending().boxed_local();
     let next = stream::poll_fn(move |context| {
@@ -46,6 +47,7 @@ fn unregistered<'a>(agent: &'a impl Agent, given: &'a Registration) -> Snapshots
                 }
                 _ => return Poll::Ready(Some(Err(SnapshotError::Missing(resource.clone())))),
             };
+
             let mut merged = given.clone();
             merged.proxy.config.insert("protocol".to_owned(), chain.protocol.as_str().into());
             merged.proxy.envoy_extensions.clone_from(&chain.envoy_extensions);
@@ -54,6 +56,7 @@ fn unregistered<'a>(agent: &'a impl Agent, given: &'a Registration) -> Snapshots
                 current = Some(merged);
             }
         }
+
         snapshots.poll_next_unpin(context)
     });
     next.boxed_local()

@@ -74,11 +74,13 @@ pub(crate) fn send_state(socket: &tokio::net::TcpStream) -> io::Result<SendState
         &[0xff; 8],
     ]
     .concat();
+
     // The kernel responds within the call that sends.
     let mut kernel = Socket::new(AF_NETLINK.into(), Type::DGRAM.nonblocking(), Some(NETLINK_SOCK_DIAG.into()))?;
     kernel.send(&request)?;
     let mut response = [0; 256];
     let size = kernel.read(&mut response)?;
+
     let is_found = response[TYPE..].starts_with(&SOCK_DIAG_BY_FAMILY.to_ne_bytes());
     let queue = response[..size].get(QUEUE..).and_then(<[u8]>::first_chunk).filter(|_| is_found);
     let unacknowledged = u32::from_ne_bytes(*queue.ok_or(io::ErrorKind::NotFound)?);

@@ -98,11 +98,13 @@ async fn serve_http2(mut client: Socket, routing: Routing, owner: &Owner) {
             }
         }
     });
+
     let mut builder = http2::Builder::new(TokioExecutor::new());
     builder.max_concurrent_streams(CLIENT_STREAMS_MAX).max_header_list_size(HEADER_BYTES_MAX).auto_date_header(false);
     builder.initial_stream_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
     // A fan-out cancels many calls at once, which h2 would take for an attack.
     builder.max_pending_accept_reset_streams(CANCELLED_MAX).max_local_error_reset_streams(None);
+
     let mut connection = builder.serve_connection(TokioIo::new(&mut client), service);
     let mut is_closing = false;
     let served = std::future::poll_fn(|context| {
@@ -114,6 +116,7 @@ async fn serve_http2(mut client: Socket, routing: Routing, owner: &Owner) {
     // An error concerns only this client.
     let _ = served.await;
     drop(connection);
+
     // The client acknowledges the last responses, and a closed socket would answer that with a reset.
     if is_closing {
         client.discard_input().await;
@@ -129,6 +132,7 @@ async fn serve_http1(mut client: Socket, routing: &Routing, buffers: &Semaphore,
         client.unread = escaped.into();
     }
     activity.is_reusable.store(false, Relaxed);
+
     let abandoned = Mutex::new(None);
     let upgrade = Mutex::new(None);
     let service = service_fn(|request: Request<Incoming>| {
@@ -143,6 +147,7 @@ async fn serve_http1(mut client: Socket, routing: &Routing, buffers: &Semaphore,
             Either::Right(LastingRequest { response: Some(Box::pin(response)), abandoned: &abandoned })
         }
     });
+
     let mut connection = http1::Builder::new()
         .auto_date_header(false)
         .max_headers(HEADERS_MAX)
@@ -154,6 +159,7 @@ async fn serve_http1(mut client: Socket, routing: &Routing, buffers: &Semaphore,
         Poll::Pending => Poll::Pending,
     });
     let end = end.await;
+
     let Some((io, read_buf)) = connection.into_parts().map(|parts| (parts.io, parts.read_buf)) else {
         // hyper ends a connection by handing it to the last request for an upgrade, even if that was declined.
         let declined = lock(&upgrade).take().filter(|_| !activity.is_tunnel.load(Relaxed))?;
@@ -163,6 +169,7 @@ async fn serve_http1(mut client: Socket, routing: &Routing, buffers: &Semaphore,
         }
         return None;
     };
+
     let mut client = io.into_inner();
     if let Some(result) = end {
         if result.is_ok() && !activity.is_reusable.load(Relaxed) {
@@ -173,6 +180,7 @@ async fn serve_http1(mut client: Socket, routing: &Routing, buffers: &Semaphore,
         Box::pin(complete(response, owner)).await;
         return None;
     }
+
     // hyper may have read the beginning of the next request.
     client.unread = [read_buf, std::mem::take(&mut client.unread)].concat().into();
     Some(client)

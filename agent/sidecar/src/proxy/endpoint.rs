@@ -191,6 +191,7 @@ impl Endpoint {
         if own().any(|upstream| upstream.lists(&self.address)) {
             return false;
         }
+
         let is_drain =
             earlier.is_some_and(|earlier| earlier.is_drain) || own().any(|upstream| upstream.drains(&self.address));
         // A failover target has the same local port. With HTTP, so do the routes to other services.
@@ -201,6 +202,7 @@ impl Endpoint {
         if !is_drain && !has_successor {
             return false;
         }
+
         let since = earlier.map_or(now, |earlier| earlier.since);
         *removal = Some(Removal { since, is_drain });
         now.since(since) >= options.removal_timeout
@@ -307,12 +309,14 @@ impl Endpoint {
         if options.is_for_visitor {
             addresses.iter().try_for_each(|address| gateway::check_address(address.ip())).map_err(io::Error::other)?;
         }
+
         // A reset could discard the alert of a failed handshake.
         let stream = if tls.is_some() { dial::any(&addresses).await } else { dial::any_with_reset(&addresses).await }?;
         configure(&SockRef::from(&stream))?;
         if listeners.iter().any(|listen| listen.port() == *port) && is_own_listener(stream.peer_addr()?, listeners) {
             return Err(io::Error::other("it is this proxy's own address"));
         }
+
         let stream = match tls {
             Some(peer) => Box::pin(peer.connect(stream)).await?,
             None if options.is_passthrough => return Ok(Stream::plain_with_reset(stream)),
@@ -351,10 +355,12 @@ impl Endpoint {
         if let Some((_, cause)) = failure.as_ref().filter(|(at, _)| *at > started) {
             return Err(io::Error::other(cause.clone()));
         }
+
         let stream = self.connect(connect_timeout).await.map_err(|error| error.source);
         let mut stream = stream.inspect_err(|error| *failure = Some((clock::now(), cause(error))))?;
         stream.set_reset_on_close(false);
         os::tcp::set_acknowledgement_timeout(&SockRef::from(stream.socket()), ACKNOWLEDGEMENT_TIMEOUT)?;
+
         let handshake = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
             .keep_alive_interval(Some(self.connector.options.ping_interval).filter(|interval| !interval.is_zero()))
@@ -368,11 +374,13 @@ impl Endpoint {
             .initial_connection_window_size(CONNECTION_WINDOW)
             .handshake(TokioIo::new(stream));
         let (sender, connection) = handshake.await.map_err(io::Error::other)?;
+
         // Only the connection knows the limit, and hyper reports no change of it.
         let connection = Arc::new(Mutex::new(connection));
         let shared = Arc::downgrade(&connection);
         let limit = move || shared.upgrade().map_or(0, |connection| lock(&connection).current_max_send_streams());
         tokio::spawn(std::future::poll_fn(move |context| Pin::new(&mut *lock(&connection)).poll(context)));
+
         // Requests to an instance that is busy wait in the connection.
         let deadline = clock::now() + SETTINGS_WAIT;
         while limit() == 0 && clock::now() < deadline {
@@ -381,6 +389,7 @@ impl Endpoint {
             }
             tokio::time::sleep(SETTINGS_POLL_INTERVAL).await;
         }
+
         let sender = Arc::new(sender);
         self.pool().multiplexed.push((Arc::clone(&sender), Box::new(limit)));
         Ok(Sender::Http2(sender))

@@ -168,11 +168,13 @@ impl Exchange {
         }
         let is_complete = body.is_complete() && head.status != StatusCode::SWITCHING_PROTOCOLS;
         lease.report(|time| error.unwrap_or(if is_complete { Outcome::Success(time) } else { Outcome::Started(time) }));
+
         if let Some(idle) = &idle {
             idle.touch();
         }
         let is_grpc = headers::is_grpc(head.version, &head.headers);
         let mut exchange = Self { lease, sender: Some(sender), idle, is_grpc, may_pause: is_grpc, overdue_since: None };
+
         headers::prepare_response(&mut head);
         match head.extensions.remove::<OnUpgrade>().and_then(|instance| Some((upgrade.take()?, instance))) {
             Some(((client, owner), instance)) => owner.spawn(|owner| exchange.tunnel(client, instance, owner)),
@@ -205,6 +207,7 @@ impl Reader for Exchange {
         }
         let frame = ready!(poll_within(rest, &mut self.idle, context));
         self.overdue_since = None;
+
         let error = match frame {
             Some(Err(error)) => error,
             frame => {
@@ -215,6 +218,7 @@ impl Reader for Exchange {
                 return Poll::Ready(frame);
             }
         };
+
         // hyper passes the reset of a single stream on with its reason.
         let is_reset = error.source().and_then(|cause| cause.source()?.downcast_ref()).is_some_and(h2::Error::is_reset);
         self.lease.report(|_| if is_reset { Outcome::Error } else { Outcome::Failure(Fault::Broken) });

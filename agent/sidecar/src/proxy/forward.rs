@@ -137,6 +137,7 @@ pub(super) async fn forward(
     let undelivered = Undelivered::new(owner, true);
     let (mut head, body) = request.into_parts();
     let is_grpc = headers::is_grpc(head.version, &head.headers);
+
     let destination;
     let router: &dyn Router = match routing {
         Routing::Fixed(router) => &**router,
@@ -151,6 +152,7 @@ pub(super) async fn forward(
             &*destination
         }
     };
+
     if let Some(reason) = headers::ambiguity(&head) {
         return (error_response(Rejection::new(StatusCode::BAD_REQUEST, reason), is_grpc), body.is_end_stream());
     }
@@ -161,6 +163,7 @@ pub(super) async fn forward(
         Ok(plan) => plan,
         Err(rejection) => return (error_response(rejection, is_grpc), body.is_end_stream()),
     };
+
     let upstream = &mut upstream;
     let forwarding = forwarding.as_deref().unwrap_or(&DEFAULT_POLICY);
     let body = Source { incoming: body, version: head.version };
@@ -170,6 +173,7 @@ pub(super) async fn forward(
     if let Some(client) = client.filter(|_| upstream.options.adds_forwarded_for) {
         headers::add_forwarded_for(&mut head.headers, client);
     }
+
     let body = match forwarding.retries {
         // The instance decides whether the upload begins. Otherwise hyper sends the client its `100 Continue`.
         _ if expectation.is_some() && head.version == Version::HTTP_11 => {
@@ -180,6 +184,7 @@ pub(super) async fn forward(
         None => Body::receive(body).await,
     };
     let is_complete = body.as_ref().is_ok_and(Body::is_complete);
+
     let result = match body {
         _ if head.method == Method::CONNECT => Err(ForwardError::Tunnel),
         Ok(mut body) => {
@@ -189,6 +194,7 @@ pub(super) async fn forward(
         }
         Err(error) => Err(ForwardError::RequestBody(error)),
     };
+
     let is_unserved = match &result {
         Ok(response) => matches!(response.status().as_u16(), 502..=504),
         Err(failure) => matches!(failure, ForwardError::Broken { .. } | ForwardError::Timeout { .. }),
@@ -196,6 +202,7 @@ pub(super) async fn forward(
     if is_unserved && !fallbacks.is_empty() {
         upstream.count_unserved();
     }
+
     let mut response = result.unwrap_or_else(|failure| {
         upstream.failed(&failure);
         let mut response = error_response(failure.rejection(upstream, forwarding), is_grpc);
@@ -204,6 +211,7 @@ pub(super) async fn forward(
         }
         response
     });
+
     for changes in &forwarding.response_headers {
         changes.apply(response.headers_mut());
     }
@@ -226,6 +234,7 @@ async fn balance(
     let mut tried = Vec::new();
     let mut attempts = 0;
     let mut sends = 0;
+
     let limit = match forwarding.timeout {
         Some(length) => TimeLimit { length, since: Some(clock::now()) },
         None if !upstream.options.limits_grpc
@@ -238,11 +247,13 @@ async fn balance(
     };
     let retries = forwarding.retries.as_ref();
     let sends_max = retries.map_or(SENDS_MAX, |retries| retries.count.saturating_add(1));
+
     loop {
         let is_repeatable = retries.is_some() || request.method().is_idempotent();
         let id = lease.id;
         let copy = if is_repeatable { copy_of(&request) } else { None };
         let Attempt { result, unsent, reused } = attempt(lease, request, &mut upgrade, limit, owner).await;
+
         let is_transient = match (&result, retries) {
             (Ok(response), Some(retries)) => retries.covers(response.status(), response.headers()),
             (Ok(response), None) => matches!(response.status().as_u16(), 502..=504),
@@ -257,6 +268,7 @@ async fn balance(
             _ => return result,
         };
         attempts += 1;
+
         // The end of an old connection does not mean that its instance is gone. It is avoided if it may be dying, unless
         // there is no other.
         let may_reconnect =
@@ -269,6 +281,7 @@ async fn balance(
         if retries.is_some() && delivery == Delivery::Sent && is_exhausted {
             tried.clear();
         }
+
         let same_target = if attempts < ATTEMPTS_MAX { upstream.retry(&tried, delivery) } else { None };
         let next = same_target.or_else(|| {
             tried = Vec::new();
@@ -305,6 +318,7 @@ async fn attempt(
     if let Some(access) = &mut lease.access {
         access.request = Some(format!("{} {}", request.method(), request.uri().path()));
     }
+
     let is_repeatable = request.method().is_idempotent() && request.body().is_complete();
     let has_login = headers::has_login(request.headers());
     let idle = lease.endpoint.reuse(request.version(), is_repeatable, has_login, owner);
@@ -323,6 +337,7 @@ async fn attempt(
     if has_login || lease.options().is_passthrough {
         sender = sender.into_private(owner, has_login);
     }
+
     let mut timer = IdleTimer::new(lease.options().idle_timeout);
     lease.upload = Upload::begin(&mut request, timer.as_ref());
     let expiry = limit.expiry(lease.upload.clone());
@@ -332,6 +347,7 @@ async fn attempt(
         () = expiry => Err(ForwardError::Timeout { address: lease.endpoint.address.clone(), limit }),
         () = std::future::poll_fn(|context| IdleTimer::poll_expiry(&mut timer, context)) => Err(ForwardError::Idle(lease.endpoint.address.clone())),
     };
+
     let (error, unsent) = match sent {
         Ok(Ok(response)) => {
             let (mut head, body) = response.into_parts();
@@ -356,6 +372,7 @@ async fn attempt(
             return Attempt { result: Err(failure), unsent: None, reused };
         }
     };
+
     let address = lease.endpoint.address.clone();
     let is_refused = is_refusal(&error);
     if reused && reset_reason(&error) == Some(h2::Reason::REFUSED_STREAM) {
@@ -366,6 +383,7 @@ async fn attempt(
     } else {
         lease.failed(Fault::Broken);
     }
+
     let failure = if is_refused {
         ForwardError::Refused(address)
     } else {

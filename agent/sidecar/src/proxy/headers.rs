@@ -83,6 +83,7 @@ pub(super) fn prepare_request(head: &mut request::Parts, host: &str) -> Option<O
     if head.version == Version::HTTP_2 {
         return None;
     }
+
     if std::mem::replace(&mut head.version, Version::HTTP_11) == Version::HTTP_10
         && let Ok(host) = HeaderValue::from_str(host)
     {
@@ -91,6 +92,7 @@ pub(super) fn prepare_request(head: &mut request::Parts, host: &str) -> Option<O
     if headers.contains_key(TRANSFER_ENCODING) {
         headers.remove(CONTENT_LENGTH);
     }
+
     // After an upgrade to HTTP/2, all requests of the connection would go to one instance.
     let upgrade = upgrade.filter(|_| has_token(headers, CONNECTION, "upgrade") && !has_token(headers, UPGRADE, "h2c"));
     let accepts_trailers = has_token(headers, TE, "trailers");
@@ -106,6 +108,7 @@ pub(super) fn convert_request(head: &mut request::Parts, version: Version, host:
     if std::mem::replace(&mut head.version, version) == version {
         return;
     }
+
     let headers = &mut head.headers;
     let mut uri = std::mem::take(&mut head.uri).into_parts();
     uri.path_and_query.get_or_insert_with(|| PathAndQuery::from_static("/"));
@@ -124,6 +127,7 @@ pub(super) fn convert_request(head: &mut request::Parts, version: Version, host:
             headers.insert(HOST, host);
         }
         uri.scheme = None;
+
         // Only HTTP/2 allows several (RFC 9113, section 8.2.3).
         let cookies: Vec<&[u8]> = headers.get_all(COOKIE).iter().map(HeaderValue::as_bytes).collect();
         if cookies.len() > 1
@@ -132,6 +136,7 @@ pub(super) fn convert_request(head: &mut request::Parts, version: Version, host:
             headers.insert(COOKIE, joined);
         }
     }
+
     head.uri = Uri::from_parts(uri).unwrap_or_default();
 }
 

@@ -27,11 +27,13 @@ pub(super) async fn relay(
     let started = clock::now();
     let mut outcome = None;
     let mut undelivered = Undelivered::new(owner, false);
+
     std::future::poll_fn(|context| {
         let before = forward.bytes + backward.bytes;
         let client_failed = matches!(forward.poll(context, &mut client, &mut instance), Poll::Ready(Err(_)));
         let instance_failed = matches!(backward.poll(context, &mut instance, &mut client), Poll::Ready(Err(_)));
         undelivered.set(forward.is_blocked() || backward.is_blocked());
+
         let is_unanswered = forward.bytes > 0 && backward.bytes == 0;
         if client_failed || forward.source_ended {
             outcome.get_or_insert(if is_unanswered { Outcome::Inconclusive } else { Outcome::Finished });
@@ -45,6 +47,7 @@ pub(super) async fn relay(
         if client_failed || instance_failed || (forward.destination_closed && backward.destination_closed) {
             return Poll::Ready(outcome.unwrap_or(Outcome::Finished));
         }
+
         if let Some(idle) = &idle
             && forward.bytes + backward.bytes > before
         {

@@ -27,6 +27,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         [kind, secret] => (kind.clone(), secret.clone()),
         more => return Err(usage(&format!("Error! Too many arguments: expected 2, got {}", more.len()))),
     };
+
     // The API and the configuration have another name for it.
     let path = if kind == "recovery" { "agent_recovery" } else { &kind };
     if path == "monitor" {
@@ -35,10 +36,12 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     if !KINDS.contains(&path) {
         return Err(usage("Unknown token type"));
     }
+
     let client = environment.client(matches)?;
     client
         .send_ok(Request::put(&format!("/v1/agent/token/{path}")).json(&json!({ "Token": secret })))
         .map_err(CommandError::context(format!("Failed to set ACL token {kind:?}")))?;
+
     let output = Output::line(format_args!("ACL token {kind:?} set successfully"));
     if path == "dns" && !secret.is_empty() && loses_cache_at_restart(&client) {
         return Ok(Output { stdout: output.stdout, ..Output::stderr_line(NOT_PERSISTED, 0) });

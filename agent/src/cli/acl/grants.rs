@@ -159,6 +159,7 @@ pub(super) fn update(client: &Client, token: &mut Token, matches: &ArgMatches) -
     let mut added = read(matches, "append-")?;
     complete(client, &mut set)?;
     complete(client, &mut added)?;
+
     let merge = |flag: &str| is_on(matches, flag);
     if merge("merge-policies") {
         added.policies.append(&mut set.policies);
@@ -172,6 +173,7 @@ pub(super) fn update(client: &Client, token: &mut Token, matches: &ArgMatches) -
     if merge("merge-node-identities") {
         added.node_identities.append(&mut set.node_identities);
     }
+
     let grants = &mut token.grants;
     replace(&mut grants.policies, set.policies, added.policies, true);
     replace(&mut grants.roles, set.roles, added.roles, true);

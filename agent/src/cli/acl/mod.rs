@@ -158,6 +158,7 @@ fn resolve_id(client: &Client, list: &str, field: &str, kind: &str, start: &str)
     if start.len() == ID_LENGTH {
         return Ok(start.to_owned());
     }
+
     let built_in = match (kind, start) {
         ("token", "anonymous") => Some(model::Token::ANONYMOUS),
         ("policy", "global-management") => Some(AclPolicy::MANAGEMENT),
@@ -167,6 +168,7 @@ fn resolve_id(client: &Client, list: &str, field: &str, kind: &str, start: &str)
     if let Some(id) = built_in {
         return Ok(id.to_string());
     }
+
     let context = format!("Error determining {kind} ID");
     let rows: Vec<Map<String, Value>> = client.get(list, &[]).map_err(CommandError::context(context.clone()))?;
     let ids = rows

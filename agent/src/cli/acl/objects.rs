@@ -131,6 +131,7 @@ impl Grants {
             ("Node Identities", self.node_identities.iter().map(node).collect()),
             ("Templated Policies", self.templated_policies.iter().map(template).collect()),
         ];
+
         let parts = parts.into_iter().filter(|(_, items)| !items.is_empty());
         let parts = parts.map(|(title, items)| {
             let items: String = items.iter().map(|item| format!("{indent}   {item}\n")).collect();

@@ -67,6 +67,7 @@ pub(crate) fn create(matches: &ArgMatches, environment: &Environment) -> Result<
                     -service-identity, -node-identity, -templated-policy, or -templated-policy-file at least once";
         return Err(CommandError::Usage(text.to_owned()));
     }
+
     let client = environment.client(matches)?;
     grants::complete(&client, &mut token.grants)?;
     let create = || put(&client, TOKEN, &token, "Failed to create new token");
@@ -117,9 +118,11 @@ pub(crate) fn read(matches: &ArgMatches, environment: &Environment) -> Result<Ou
             .map_err(CommandError::context("Error reading token"))?;
         return Ok(show.output(&own));
     }
+
     let (start, note) = required(matches, "Must specify the -accessor-id parameter")?;
     let client = environment.client(matches)?;
     let accessor = by_id(&client, &start)?;
+
     let path = format!("{TOKEN}/{accessor}");
     let context = CommandError::context(format!("Error reading token {accessor:?}"));
     let output = if is_on(matches, "expanded") {

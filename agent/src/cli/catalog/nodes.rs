@@ -45,6 +45,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     query.extend(text("near").map(|near| ("near", near.clone())));
     query.extend(text("filter").map(|filter| ("filter", filter.clone())));
     let format = Format::read(matches)?;
+
     let client = environment.client(matches)?;
     let context = || CommandError::context("Error listing nodes");
     let mut nodes: Vec<Node> = match text("service") {
@@ -56,12 +57,14 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         }
         None => client.get("/v1/catalog/nodes", &query).map_err(context())?,
     };
+
     // A node may have several instances of a service; -near has already sorted them.
     let mut seen = std::collections::BTreeSet::new();
     nodes.retain(|node| seen.insert((node.id.clone(), node.node.clone())));
     if text("near").is_none() {
         nodes.sort_by(|a, b| a.node.cmp(&b.node));
     }
+
     if format == Format::Json {
         return Ok(format::json(&nodes));
     }

@@ -30,6 +30,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let query = super::node_meta(matches)?;
     let format = Format::read(matches)?;
     let client = environment.client(matches)?;
+
     let context = || CommandError::context("Error listing services");
     let names: Names = match matches.get_one::<String>("node").filter(|node| !node.is_empty()) {
         None => {
@@ -47,6 +48,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             names
         }
     };
+
     if format == Format::Json {
         return Ok(format::json(&names));
     }

@@ -104,6 +104,7 @@ impl Options {
         let mut options = Self { verify, warnings, ..Self::default() };
         let address = flag_or_variable("http-addr", "HTTP_ADDR").unwrap_or_else(|| "127.0.0.1:8500".to_owned());
         options.set_address(&address, tls)?;
+
         options.token = flag_or_variable("token", "HTTP_TOKEN").unwrap_or_default().into();
         // As in Consul, both flags take precedence over both variables.
         let has_flag = |flag| given(flag).is_some_and(|text| !text.is_empty());
@@ -121,6 +122,7 @@ impl Options {
             Some((user, password)) => (user.to_owned(), password.to_owned().into()),
             None => (text, Secret::default()),
         });
+
         options.ca_files.extend(flag_or_variable("ca-file", "CACERT").map(PathBuf::from));
         if let Some(path) = flag_or_variable("ca-path", "CAPATH") {
             let path = PathBuf::from(path);
@@ -139,6 +141,7 @@ impl Options {
         if !has_flag("http-addr") && options.tls_name.is_none() {
             options.servers = super::failover::servers(&env("LICTOR_SERVERS").unwrap_or_default(), &options.base);
         }
+
         options.query.extend(given("datacenter").filter(|dc| !dc.is_empty()).map(|dc| ("dc", dc)));
         if stale {
             options.query.push(("stale", String::new()));
@@ -184,6 +187,7 @@ impl Options {
             self.base = "http://localhost".to_owned();
             return Ok(());
         }
+
         self.unix = None;
         let address = &*with_host(address);
         let base = match address.split_once("://") {
@@ -199,6 +203,7 @@ impl Options {
             let problem = format!("{address:?}: {error}; use host:port, http://, https:// or unix:///path");
             return Err(ClientError::Option { option: "-http-addr", problem });
         }
+
         self.base = base.trim_end_matches('/').to_owned();
         Ok(())
     }
@@ -240,6 +245,7 @@ impl Options {
             let problem = format!("{} holds no certificate in PEM form, or a damaged one", path.display());
             return Err(ClientError::Option { option: "-ca-file", problem });
         }
+
         let trust = match (self.verify, self.ca_files.is_empty()) {
             (false, _) => ServerTrust::Anyone,
             (true, true) => ServerTrust::System,

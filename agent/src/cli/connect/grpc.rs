@@ -43,12 +43,14 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             "Give the agent's gRPC port too, as in -grpc-addr=https://{name}:8503"
         )));
     }
+
     let mut url =
         grpc_url(matches, environment, &Client::new(options.clone())?, !authorities.is_empty(), own.is_some())?;
     if own.is_some() && !url.contains("://") {
         url.insert_str(0, "https://");
     }
     let server = server(&url, authorities, &options).map_err(|error| CommandError::Usage(error.to_string()))?;
+
     let mut node = json!({"id": "grpc-client"});
     if !options.token().is_empty() {
         // The file cannot set a header.

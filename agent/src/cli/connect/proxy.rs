@@ -53,6 +53,7 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let flags = Flags { matches, env: |_| None };
     let settings = flags.proxy_settings()?;
     let log_config = flags.log()?;
+
     let given = |flag, variable| setting(matches, environment, flag, variable);
     let proxy_id = given("proxy-id", "CONNECT_PROXY_ID");
     let sidecar_for = given("sidecar-for", "CONNECT_SIDECAR_FOR");
@@ -60,16 +61,19 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     if is_on(matches, "register") && (is_registered || flag_value(matches, "listen").is_none()) {
         return Err(CommandError::Usage("-register may only be specified with -service and -listen".to_owned()));
     }
+
     let client = environment.client(matches)?;
     let (mesh, service) = match (proxy_id, sidecar_for) {
         (Some(id), _) => (MeshProxy::Registered(id), None),
         (None, Some(service)) => (MeshProxy::Registered(sidecar_of(&client, service)?), None),
         (None, None) => described(matches)?,
     };
+
     let _log = log::start_on_stderr(&log_config).map_err(CommandError::refused)?;
     for flag in DESCRIPTION_FLAGS.iter().filter(|flag| is_registered && matches.contains_id(flag)) {
         tracing::warn!("-{flag} is ignored: the proxy's registration configures it");
     }
+
     // As Envoy does in this mesh, it prefers no zone.
     let settings = Settings {
         mesh: Some(mesh),
@@ -90,6 +94,7 @@ fn described(matches: &ArgMatches) -> Result<(MeshProxy, Option<Definition>), Co
     let name = format!("{service}-proxy");
     let mut proxy = Proxy { upstreams, ..Proxy::default() };
     proxy.destination_service_name = service;
+
     let mut address = String::new();
     let mut port = 0;
     match (flag_value(matches, "listen"), flag_value(matches, "service-addr")) {
@@ -105,12 +110,14 @@ fn described(matches: &ArgMatches) -> Result<(MeshProxy, Option<Definition>), Co
         (None, _) if proxy.upstreams.is_empty() => return Err(usage("Nothing to do: give -upstream or -listen")),
         (None, _) => {}
     }
+
     let id = flag_value(matches, "register-id").map_or_else(|| name.clone(), |suffix| format!("{name}-{suffix}"));
     if !is_on(matches, "register") {
         let kind = KIND.to_owned();
         let registration = Registration { kind, id, service: name, address, port, proxy, ..Registration::default() };
         return Ok((MeshProxy::Unregistered(Box::new(registration)), None));
     }
+
     let fields = Map::from_iter([("Kind".to_owned(), KIND.into()), ("Proxy".to_owned(), json!(proxy))]);
     let options = ServiceOptions {
         name: Some(name),

@@ -34,6 +34,7 @@ impl Bundle {
         let Some(given) = output.file_name() else {
             return Err(refused(format!("{} names no directory to be made", output.display())));
         };
+
         // Users may name the archive itself, too.
         let name = given.to_str().and_then(|name| name.strip_suffix(".tar.gz")).filter(|_| archive);
         let name = name.filter(|name| !name.is_empty()).map_or_else(|| given.to_owned(), OsString::from);
@@ -42,6 +43,7 @@ impl Bundle {
         if let Some(archive) = archive.as_ref().filter(|archive| archive.exists()) {
             return Err(refused(format!("output archive already exists: {}", archive.display())));
         }
+
         let parent = directory.parent().filter(|parent| !parent.as_os_str().is_empty());
         let made = parent.map_or(Ok(()), fs::create_dir_all);
         match made.and_then(|()| os::create_private_dir(&directory)) {

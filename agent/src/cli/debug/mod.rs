@@ -87,6 +87,7 @@ impl Settings {
             let interval = format_duration(interval);
             return Err(invalid(format!("duration ({duration}) must be longer than interval ({interval})")));
         }
+
         let names: Vec<&String> = matches.get_many("capture").into_iter().flatten().collect();
         let profiles = names.iter().any(|name| *name == "pprof");
         let mut targets = Vec::new();
@@ -102,6 +103,7 @@ impl Settings {
             (true, false) => targets.extend(Target::ALL),
             (false, _) => {}
         }
+
         Ok(Self {
             duration,
             interval,
@@ -126,11 +128,13 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let agent_self: AgentSelf = client
         .get("/v1/agent/self", &[])
         .map_err(CommandError::context("Capture validation failed: error querying target agent"))?;
+
     let output = settings
         .output
         .clone()
         .unwrap_or_else(|| PathBuf::from(format!("consul-debug-{}", rfc3339(clock::unix_ms()).replace(':', "-"))));
     let bundle = Bundle::create(&output, settings.archive)?;
+
     if settings.profiles {
         print_warning(format_args!("[WARN] Unable to capture pprof: {NO_PROFILES}"));
     }
@@ -144,6 +148,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     ] {
         print_detail(format_args!("{label:>14}: '{value}'"));
     }
+
     let recorder =
         Recorder { client: &client, bundle: &bundle, settings: &settings, version: &agent_self.config.version };
     let recorded = client.block_on(recorder.record()).and_then(|ended| {
@@ -159,6 +164,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             "Error writing what was captured: {cause}; what there is of it is left in {left}"
         ))
     })?;
+
     print_detail(format_args!("Saved debug archive: {}", bundle.output_path().display()));
     Ok(Output::default())
 }

@@ -123,6 +123,7 @@ impl Recorder<'_> {
         let last = duration.as_nanos() / length.as_nanos().max(1);
         let mut ticker = interval(*length);
         ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         let intervals = async {
             let mut file = if self.wants(Target::Metrics) { Some(self.bundle.file("metrics.json")?) } else { None };
             for number in 0..=last {
@@ -143,6 +144,7 @@ impl Recorder<'_> {
             }
             Ok(())
         };
+
         timeout(*duration + GRACE, intervals).await.unwrap_or(Ok(()))
     }
 

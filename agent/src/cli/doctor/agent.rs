@@ -42,8 +42,10 @@ pub(super) fn examine(client: &Client, troubles: Troubles, report: &mut Report) 
             return false;
         }
     };
+
     let has_catalog = !troubles.iter().any(|trouble| trouble.condition == WireTrouble::NO_CATALOG);
     report.findings.extend(services_down(&troubles));
+
     let without_gossip = LazyCell::new(|| nodes::without_gossip(client).unwrap_or_default());
     let mut checks = 0;
     for mut trouble in troubles {
@@ -75,6 +77,7 @@ pub(super) fn examine(client: &Client, troubles: Troubles, report: &mut Report) 
             _ => checks += 1,
         }
     }
+
     if checks > 0 {
         report.notes.push(format!("Other failing checks: {checks}. `lictor troubles` lists them."));
     }

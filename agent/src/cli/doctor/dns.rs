@@ -54,6 +54,7 @@ impl Listener {
             ),
             (None, None) => (vec![SocketAddr::from((Ipv4Addr::UNSPECIFIED, DEFAULT_PORT))], "consul", "", false),
         };
+
         let reachable = |listener: SocketAddr| match target
             .addresses
             .iter()
@@ -65,6 +66,7 @@ impl Listener {
         let location = if given.is_some() { Location::Local } else { target.location() };
         let leads_to_agent = |address: &SocketAddr| location != Location::Remote || !is_own(address.ip());
         let address = given.or_else(|| listeners.into_iter().map(reachable).find(leads_to_agent));
+
         let [domain, alt_domain] = [domain, alt_domain].map(|name| name.trim_matches('.').to_owned());
         Self { address, domain, alt_domain, only_passing, is_guess, location }
     }

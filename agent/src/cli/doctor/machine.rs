@@ -66,6 +66,7 @@ pub(super) async fn examine(config: &Resolved, is_running: bool, report: &mut Re
     lictor_pki::install_provider();
     report.node.clone_from(&config.node_name);
     let tls = certificates(config, report);
+
     let dir = config.data_dir.as_deref();
     if let Some(condition) = dir.and_then(conditions::of_disk) {
         report.confirm(condition);
@@ -82,12 +83,14 @@ pub(super) async fn examine(config: &Resolved, is_running: bool, report: &mut Re
             report.confirm(condition);
         }
     }
+
     if is_running {
         if used_dir.is_none() && report.findings.iter().any(|finding| finding.cause == WireTrouble::DETAIL_HIDDEN) {
             report.unexamined("The details in the agent's data directory: name it, and run this as the agent's user.");
         }
         return;
     }
+
     if used_dir.is_some() {
         report.notes.push("An agent runs in the data directory. Its HTTP API may have another address.".to_owned());
     } else {
@@ -96,6 +99,7 @@ pub(super) async fn examine(config: &Resolved, is_running: bool, report: &mut Re
         }
         ports(config, report);
     }
+
     advertised_address(config, report);
     agent_tokens(config, report);
     let members = if config.gossips() { members(config, report).await } else { Vec::new() };
@@ -180,6 +184,7 @@ fn agent_tokens(config: &Resolved, report: &mut Report) {
     if config.acl.allows_by_default() {
         return;
     }
+
     report.unexamined("Whether the servers accept the agent's tokens. A running agent reports that.");
     let mut own = config.acl.tokens.clone();
     match config.data_dir.as_deref().filter(|_| config.acl.persist).map(tokens::TokenFile::load).transpose() {
@@ -187,6 +192,7 @@ fn agent_tokens(config: &Resolved, report: &mut Report) {
         Ok(None) => {}
         Err(problem) => return report.unexamined(format!("The agent's tokens: {problem}")),
     }
+
     if own.for_agent().reveal().is_empty() {
         report.add(Condition::new(
             ConditionKind::AgentToken,
@@ -205,11 +211,13 @@ async fn members(config: &Resolved, report: &mut Report) -> Vec<SocketAddr> {
     if names.is_empty() {
         return Vec::new();
     }
+
     let mut addresses = join::resolve(&names, config.ports.serf_lan).await.unwrap_or_else(|error| {
         report.confirm(Condition::new(ConditionKind::NoServers, error.to_string()));
         Vec::new()
     });
     addresses.retain(|address| *address != SocketAddr::new(config.addresses.advertise, config.ports.serf_lan));
+
     let mut inquiries = JoinSet::new();
     for member in addresses.into_iter().take(MEMBERS_MAX) {
         let mut inquiry = match inquiry(config) {
@@ -225,6 +233,7 @@ async fn members(config: &Resolved, report: &mut Report) -> Vec<SocketAddr> {
             (member, response.map_err(JoinError::Dial).and_then(|response| inquiry.read(&response)))
         });
     }
+
     let mut results = inquiries.join_all().await;
     results.sort_by_key(|(member, _)| *member);
     let responds = results.iter().any(|(_, result)| !matches!(result, Err(JoinError::Dial(_))));
@@ -277,6 +286,7 @@ async fn servers(config: &Resolved, tls: &Tls, members: Vec<SocketAddr>, report:
         }
     }
     servers.truncate(MEMBERS_MAX);
+
     for server in &servers {
         match tokio::time::timeout(TIMEOUT, tls.connect_from(Some(config.addresses.bind), *server, false)).await {
             Ok(Ok(mut stream)) => {
@@ -293,6 +303,7 @@ async fn servers(config: &Resolved, tls: &Tls, members: Vec<SocketAddr>, report:
             Ok(Err(error)) => return report.confirm(Condition::new(ConditionKind::ServerRefused, error.to_string())),
         }
     }
+
     if let Some(first) = servers.first() {
         let detail = format!("no configured address accepts connections on the server port, for example {first}");
         report.confirm(Condition::new(ConditionKind::ServerConnection, detail));

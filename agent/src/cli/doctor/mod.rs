@@ -57,6 +57,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let format = Format::read(matches)?;
     let args = flags::read(matches)?;
     let mut report = Report::default();
+
     let is_given =
         agent_flags().iter().any(|arg| matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine));
     let mut config = if is_given { machine::load(args, &mut report) } else { None };
@@ -70,6 +71,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         client = connect(matches, environment, config.as_ref())?;
         troubles = agent::troubles(&client);
     }
+
     let is_running = !agent::is_absent(&troubles);
     let responds = matches!(troubles, Some(Ok(_)));
     let refuses_token = matches!(troubles, Some(Err(ClientError::Status { status: 403, .. })));
@@ -79,6 +81,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         report
             .unexamined("This machine's agent, since another one is addressed: unset -http-addr and CONSUL_HTTP_ADDR.");
     }
+
     let has_catalog = agent::examine(&client, troubles, &mut report);
     if examines_installed && !was_absent && !is_remote {
         config = installed_config_of(&target, &mut report);
@@ -87,6 +90,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         datacenters::examine_replication(&client, &mut report);
         datacenters::examine_join(&client, config.as_ref(), &mut report);
     }
+
     match &config {
         Some(config) => client.block_on(machine::examine(config, is_running, &mut report)),
         None if !is_running && is_remote => report.unexamined("The agent's machine: run this command there."),
@@ -95,6 +99,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         }
         None => {}
     }
+
     if has_catalog && !matches.contains_id("service") {
         duplicates::examine(&client, None, &mut report);
     }
@@ -107,6 +112,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             report.unexamined(format!("The service {name}: the agent cannot be queried."));
         }
     }
+
     Ok(report.output(format))
 }
 

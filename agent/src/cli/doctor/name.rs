@@ -30,6 +30,7 @@ impl Lookup {
         if !given.contains('.') || (labels.contains('.') && is_registered(labels)) {
             return Ok(plain(labels));
         }
+
         let settings = lictor_dns::Settings {
             domain: lictor_dns::domain(&dns.domain).unwrap_or_else(Name::root),
             alt_domain: lictor_dns::domain(&dns.alt_domain),
@@ -41,6 +42,7 @@ impl Lookup {
         if labels == given && parse(&name).is_some_and(|asked| asked.subject == Subject::Outside) {
             name = format!("{}.service.{}", name.trim_end_matches(".service"), dns.domain);
         }
+
         let Some(Asked { subject, elsewhere: datacenter, .. }) = parse(&name) else { return Ok(plain(labels)) };
         match subject {
             Subject::Service { name: service, tag: None } => Ok(Self { service, selection: None, datacenter }),

@@ -20,6 +20,7 @@ const OF_OTHER_NODES: [ConditionKind; 8] = {
 pub(super) fn add(findings: Vec<Finding>, service: &str, nodes: &BTreeSet<String>, report: &mut Report) {
     let has_problem = !report.findings.is_empty();
     let quoted = format!("{service:?}").to_lowercase();
+
     let mut has_others = false;
     for finding in findings {
         let is_among = |kinds: &[ConditionKind]| kinds.iter().any(|kind| kind.name() == finding.name);
@@ -36,6 +37,7 @@ pub(super) fn add(findings: Vec<Finding>, service: &str, nodes: &BTreeSet<String
         } else {
             has_problem && (finding.node.is_empty() || finding.is_local || is_among(&OF_OTHER_NODES))
         };
+
         if !is_related {
             has_others = true;
         } else if !repeats(&finding, report) {
@@ -46,6 +48,7 @@ pub(super) fn add(findings: Vec<Finding>, service: &str, nodes: &BTreeSet<String
             report.findings.push(finding);
         }
     }
+
     if has_others {
         report.notes.push("Other parts of the cluster have troubles, which `lictor troubles` lists.".to_owned());
     }

@@ -25,12 +25,14 @@ pub(super) fn resolve(lookup: &Lookup, dns: &Listener, catalog: Option<&Catalog>
         let remedy = "Name the service with at most 63 letters, digits and dashes.";
         return report.add(Finding::critical("dns-name", "Name not valid in DNS", cause, remedy));
     };
+
     let Some(server) = dns.address else {
         if dns.location == Location::Remote {
             return report.unexamined(format!("DNS: the agent does not serve it to this machine. {ELSEWHERE}"));
         }
         return report.add(Finding::critical("dns-disabled", "DNS disabled", "ports.dns is -1", "Set `ports.dns`."));
     };
+
     match dns::query(server, &name, RecordType::SRV) {
         Ok(Response { code: ResponseCode::Refused, .. }) if dns.is_guess => report.unexamined(format!(
             "DNS: the agent refuses {text}. If it has another domain, pass its -config-dir, or a token with agent:read."

@@ -87,6 +87,7 @@ pub(super) fn examine(client: &Client, given: &str, mut dns: Listener, access: A
         domain.trim_end_matches('.').clone_into(&mut dns.domain);
         lookup = parse(&dns);
     }
+
     let lookup = match lookup {
         Ok(lookup) => lookup,
         Err(error) => {
@@ -101,6 +102,7 @@ pub(super) fn examine(client: &Client, given: &str, mut dns: Listener, access: A
             return report;
         }
     };
+
     if let Some(obstacle) = lookup.datacenter.as_ref().and_then(|name| datacenters::obstacle(client, name)) {
         let mut report = Report::default();
         report.unexamined(obstacle);
@@ -108,11 +110,13 @@ pub(super) fn examine(client: &Client, given: &str, mut dns: Listener, access: A
         report.findings.extend(machine.findings.into_iter().filter(is_lost));
         return report;
     }
+
     let (mut report, mut nodes) = look_up(client, &lookup, &dns, access);
     if report.findings.iter().any(|finding| finding.name == "dns-differs") {
         client.block_on(async { tokio::time::sleep(SETTLE_TIME).await });
         (report, nodes) = look_up(client, &lookup, &dns, access);
     }
+
     related::add(machine.findings, &lookup.service, &nodes, &mut report);
     report
 }
@@ -152,6 +156,7 @@ fn look_up(client: &Client, lookup: &Lookup, dns: &Listener, access: Access) -> 
             None
         }
     };
+
     let catalog = catalog.filter(|catalog| {
         let is_hidden = access.may_have_acls
             && catalog.instances.is_empty()
@@ -164,6 +169,7 @@ fn look_up(client: &Client, lookup: &Lookup, dns: &Listener, access: Access) -> 
         }
         !is_hidden
     });
+
     match &catalog {
         Some(catalog) if catalog.instances.is_empty() => {
             report.add(registration(client, name, access));
@@ -179,6 +185,7 @@ fn look_up(client: &Client, lookup: &Lookup, dns: &Listener, access: Access) -> 
         }
         None => {}
     }
+
     if catalog.as_ref().is_some_and(|catalog| catalog.has_leader && !catalog.instances.is_empty()) {
         examine_votes(client, name, &mut report);
         match votes::reported(client, Some(name)) {
@@ -186,12 +193,14 @@ fn look_up(client: &Client, lookup: &Lookup, dns: &Listener, access: Access) -> 
             Err(error) => report.unexamined(format!("The reports of callers: {error}")),
         }
     }
+
     resolve(lookup, dns, catalog.as_ref(), access, &mut report);
     if let Some(finding) = catalog.as_ref().and_then(|catalog| invalid_addresses(catalog, dns.only_passing)) {
         // These are its symptoms.
         report.findings.retain(|other| !["dns-differs", "dns-no-address"].contains(&&*other.name));
         report.add(finding);
     }
+
     let instances = catalog.into_iter().flat_map(|catalog| catalog.instances);
     (report, instances.map(|instance| instance.node.name).collect())
 }
@@ -254,6 +263,7 @@ fn checks(Catalog { instances, is_filtered, .. }: &Catalog, only_passing: bool) 
         excluded.into_iter().partition(|(_, check)| check.id.is_maintenance());
     let (retained, failing): (_, Vec<_>) = failing.into_iter().partition(|(instance, _)| instance.retained.is_some());
     let (not_run, failing) = failing.into_iter().partition(|(_, check)| awaits_monitor(check));
+
     let groups = [
         (
             retained,
@@ -271,6 +281,7 @@ fn checks(Catalog { instances, is_filtered, .. }: &Catalog, only_passing: bool) 
         ),
         (failing, "checks-failing", "with a failing check", "Repair the instances, or correct their checks."),
     ];
+
     let finding = |(group, name, state, remedy): (Vec<(&HealthEntry, &Check)>, &str, &str, &'static str)| {
         let lines: Vec<String> =
             group.iter().take(LISTED_MAX).map(|(instance, check)| describe(instance, check)).collect();

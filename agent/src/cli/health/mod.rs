@@ -160,9 +160,11 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         tags: flag_values(matches, "tag"),
         only_passing: is_on(matches, "passing"),
     };
+
     let watched = WatchQuery::list(&selection.path());
     // Not retried, even in a watch: a wrong address or token is a mistake in the command.
     let first = watched.send(&client).map_err(CommandError::context("Error reading health"))?;
+
     let may_hide =
         |troubles: &Troubles| may_hide_silently(&client, troubles, flag_value(matches, "datacenter").is_some());
     let render = |body: &[u8], troubles: &Troubles, is_filtered: bool| -> Result<Output, CommandError> {
@@ -179,11 +181,13 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         }
         .render(format, environment.bold))
     };
+
     if !is_on(matches, "watch") {
         let troubles = Troubles::default();
         let may_hide = may_hide(&troubles).map_err(CommandError::context("Error reading the caller's permissions"))?;
         return render(&first.body, &troubles, first.is_filtered() || may_hide);
     }
+
     let mut watcher = Watcher::new(&client, watched);
     let mut last = None;
     loop {

@@ -66,11 +66,13 @@ fn details(intention: Intention) -> String {
         ("ID", id),
         ("Description", description),
     ];
+
     let given = fields.into_iter().filter(|(_, value)| !value.is_empty());
     let mut rows: Vec<_> = given.map(|(name, value)| vec![format!("{name}:"), value]).collect();
     rows.extend(meta.into_iter().flatten().map(|(key, value)| vec![format!("Meta[{key}]:"), value]));
     // Only an intention with an id has a time.
     rows.extend(rfc850(&created_at).map(|time| vec!["Created At:".to_owned(), time]));
+
     let mut text = table::render(&[], &rows, false);
     if let Some(permissions) = permissions.filter(|permissions| !permissions.is_empty()) {
         let list: Vec<&str> = permissions.iter().map(|permission| permission.get()).collect();

@@ -118,6 +118,7 @@ fn suggestions(
         services = client.get::<BTreeMap<String, IgnoredAny>>("/v1/catalog/services", &[])?.into_keys().collect();
         services.retain(|name| name != "consul");
     }
+
     let wildcard = Entry::load(client, WILDCARD)?;
     let mut entries = Vec::new();
     let mut notes = gaps(client);
@@ -128,11 +129,13 @@ fn suggestions(
             let nodes = unidentified_nodes.join(", ");
             notes += &format!("{service:?} is also looked up by unidentified programs on: {nodes}\n");
         }
+
         let observed = downstreams.into_iter().flatten().filter(|caller| EVIDENCE.contains(&caller.source.as_str()));
         let (probable, accepted): (Vec<_>, Vec<_>) = observed.partition(|caller| caller.probable && !allows_probable);
         if probable.is_empty() && accepted.is_empty() {
             continue;
         }
+
         let mut entry = Entry::load(client, &service)?;
         for Dependent { name, .. } in probable.iter().filter(|caller| entry.deciding(&caller.name, &wildcard).is_none())
         {
@@ -140,6 +143,7 @@ fn suggestions(
                 "{name:?} probably uses {service:?}, which was looked up on its node. To allow it, add -probable.\n"
             );
         }
+
         let dependents = Vec::from_iter(accepted.into_iter().map(|dependent| dependent.name));
         let before = entry.sources.len();
         for source in entry.allow(&dependents, &wildcard) {
@@ -159,6 +163,7 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     if entries.is_empty() {
         notes += "No identified dependency lacks an intention.\n";
     }
+
     let mut stdout = Vec::new();
     for entry in entries {
         let json = crate::cli::format::json(&entry).stdout;

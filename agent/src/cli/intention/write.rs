@@ -37,6 +37,7 @@ pub(super) fn create(matches: &ArgMatches, environment: &Environment) -> Result<
         _ => return Err(usage("Must specify two arguments: source and destination")),
     };
     let intentions: Vec<Intention> = bodies.iter().map(summary).collect::<Result<_, _>>().map_err(usage)?;
+
     let client = environment.client(matches)?;
     let mut created = String::new();
     for (intention, body) in intentions.iter().zip(bodies) {
@@ -92,6 +93,7 @@ fn from_flags(matches: &ArgMatches, source: &str, destination: &str) -> Result<V
             return Err(usage(format!("Invalid intention {}: input can contain at most two '/'", side.to_lowercase())));
         }
     }
+
     let pair = |text: &String| match text.split_once('=') {
         Some((key, value)) => Ok((key.to_owned(), Value::from(value))),
         None => Err(CommandError::Usage(format!("-meta={text}: write key=value"))),

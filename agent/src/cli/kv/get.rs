@@ -36,6 +36,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     }
     let json = Format::read(matches)? == Format::Json;
     let client = environment.client(matches)?;
+
     let mut query = Vec::new();
     if on("keys") {
         query.push(("keys", String::new()));
@@ -44,6 +45,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     } else if on("recurse") {
         query.push(("recurse", String::new()));
     }
+
     let context = || CommandError::context("Error querying Consul agent");
     let response = client.send_blocking(Request::get(&super::path(key)).queries(query)).map_err(context())?;
     match response.status {

@@ -46,6 +46,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             error
         }
     })?;
+
     let client = environment.client(matches)?;
     let progress = Progress::of("importing", entries.iter().map(size).sum::<usize>() as u64);
     let mut stdout = Vec::new();
@@ -59,6 +60,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         stdout.extend(super::key_lines("Imported: ", batch.iter().map(|entry| &*entry.key)));
     }
     progress.finish();
+
     Ok(match failed {
         None => Output { stdout, ..Output::default() },
         Some(failure) => Output { stdout, ..failure.output() },
@@ -73,6 +75,7 @@ fn entries(data: &[u8], prefix: &str) -> Result<Vec<Entry>, CommandError> {
     let Value::Array(rows) = rows else {
         return Err(refuse("it is no list of keys, such as kv export and /v1/kv/?recurse give".to_owned()));
     };
+
     let entry = |(position, row): (usize, &Value)| {
         let mut entry = entry(row).map_err(|problem| refuse(format!("entry {}: {problem}", position + 1)))?;
         match prefix.trim_matches('/') {

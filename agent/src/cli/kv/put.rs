@@ -40,6 +40,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     if key.is_empty() {
         return Err(CommandError::Usage("Error! Missing KEY argument".to_owned()));
     }
+
     let mut query = Vec::new();
     query.extend(matches.get_one::<u64>("flags").filter(|flags| **flags != 0).map(|n| ("flags", n.to_string())));
     let index = matches.get_one::<u64>("modify-index").copied();
@@ -48,6 +49,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     if cas.is_none() && index.is_some() {
         return Err(CommandError::Usage("Cannot specify -modify-index without -cas!".to_owned()));
     }
+
     let session = matches.get_one::<String>("session").filter(|id| !id.is_empty());
     if on("acquire") || on("release") {
         let Some(session) = session else {
@@ -60,6 +62,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         query.push((if on("acquire") { "acquire" } else { "release" }, session.clone()));
     }
     query.extend(super::fence(matches));
+
     let value = read_value(words.get(1).map_or("", String::as_str), on("base64"))?;
     let client = environment.client(matches)?;
     let context = || CommandError::context("Error! Failed writing data");

@@ -96,12 +96,14 @@ fn finish(matches: &ArgMatches, environment: &Environment) -> Result<Output, Com
             "The move was not finished: {objection}. Correct that, or add -force."
         )));
     }
+
     client.send_ok(Request::put(&format!("{PATH}/finish")))?;
     let Status { phase, last_error, .. } = wait(&client, |status| status.phase != "finishing")?;
     if phase != "finished" {
         let cause = last_error.unwrap_or_else(|| "the leader has changed; try again".to_owned());
         return Err(CommandError::Refused(format!("The move has not finished, and the bridge is {phase}: {cause}")));
     }
+
     Ok(Output::line(format!(
         "The move has finished. {KEEP_PRIMARY}.\n\
          Stop Consul's servers unless a secondary needs them, and then run: lictor migrate bridge stop"
@@ -160,12 +162,14 @@ fn format_status(status: &Status) -> Output {
             ));
         }
     }
+
     lines.extend(status.problems.iter().map(|problem| ("Problem", problem.clone())));
     lines.extend(status.notices.iter().map(|notice| ("Notice", notice.clone())));
     lines.extend(status.warning.iter().map(|warning| ("Warning", warning.clone())));
     lines.extend(status.last_error.iter().map(|error| ("Last error", error.clone())));
     lines.extend(status.blockers.iter().map(|blocker| ("Finish", format!("blocked, as {blocker}"))));
     lines.extend((status.phase == "running" && status.blockers.is_empty()).then(|| ("Finish", "possible".to_owned())));
+
     Output::text(
         lines
             .iter()

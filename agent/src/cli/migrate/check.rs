@@ -90,6 +90,7 @@ impl Findings {
         let agent = consul.get::<Value>("/v1/agent/self", &[]).unwrap_or_default();
         let release = agent["Config"]["Version"].as_str().unwrap_or("of an unknown release");
         self.source = format!("Consul {release}, datacenter {own}");
+
         if !others.is_empty() {
             let others = others.join(", ");
             self.warnings.push(format!(
@@ -97,6 +98,7 @@ impl Findings {
                  Move the primary datacenter first. {KEEP_PRIMARY}"
             ));
         }
+
         match download(consul, target) {
             Ok(Ok(Snapshot { store, report, .. })) => {
                 self.moves = rows(&store);

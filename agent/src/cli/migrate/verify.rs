@@ -151,12 +151,14 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         consul.ok_or_else(|| CommandError::Usage("Give the address of a Consul agent with -from".to_owned()))?;
     let lictor = environment.client(matches)?;
     check_sides(&consul, &lictor)?;
+
     let servers = servers(&consul).map_err(super::reading("the servers"))?;
     let saved = flag_value(matches, "snapshot").map(|path| saved::read(&path)).transpose()?;
     // A mirror in Consul is a copy of lictor's rows, so it proves nothing about them.
     let present = nodes(&consul, "/v1/catalog/nodes", |node| node["Meta"][MIRROR].is_null());
     let present = present.map_err(super::reading("the nodes"))?;
     let agents = client_agents(&lictor).map_err(CommandError::context("Error reading the agents of lictor"))?;
+
     let mut comparisons = Vec::new();
     for table in TABLES {
         let what = format!("the {}", table.name);
@@ -168,6 +170,7 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         let unknown = agents.difference(&present).filter(|_| table.name == NODES && saved.is_none());
         comparisons.push(Comparison { not_compared: unknown.cloned().collect(), ..table.compare(&old, &new) });
     }
+
     let (code, verdict) = if comparisons.iter().any(|table| table.missing.len() + table.different.len() > 0) {
         (2, "The clusters differ.")
     } else if comparisons.iter().any(|table| !table.not_compared.is_empty()) {

@@ -89,10 +89,12 @@ pub(crate) fn set_config(matches: &ArgMatches, environment: &Environment) -> Res
     if given.is_empty() {
         return Err(CommandError::Usage("Nothing to set: name what is to change; see -help".to_owned()));
     }
+
     let client = environment.client(matches)?;
     let mut settings: Map<String, Value> =
         client.get(PATH, &[]).map_err(CommandError::context("Error querying Autopilot configuration"))?;
     settings.extend(given);
+
     let index = settings.get("ModifyIndex").and_then(Value::as_u64).unwrap_or_default();
     let set = client
         .send_ok(Request::put(PATH).query("cas", index).json(&settings))
@@ -160,6 +162,7 @@ fn show_state(state: &State) -> String {
     for voter in voters {
         text += &format!("   {voter}\n");
     }
+
     text += "Servers:\n";
     for (id, server) in servers {
         let rows = [
@@ -174,6 +177,7 @@ fn show_state(state: &State) -> String {
             ("Last Term", server.last_term.to_string()),
             ("Last Index", server.last_index.to_string()),
         ];
+
         text += &format!("   {id}\n");
         for (name, value) in rows {
             // Writing to memory never fails.

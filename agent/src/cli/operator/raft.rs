@@ -89,6 +89,7 @@ pub(crate) fn recover(matches: &ArgMatches, environment: &Environment) -> Result
     let client = environment.client(matches)?;
     let path = "/v1/operator/raft/recover";
     let recovery: RecoveryPlan = client.get(path, &[]).map_err(CommandError::context("Nothing is recovered"))?;
+
     let plan = plan(&recovery);
     let code = match matches.get_one::<String>("confirm") {
         Some(code) => code.clone(),
@@ -100,6 +101,7 @@ pub(crate) fn recover(matches: &ArgMatches, environment: &Environment) -> Result
         }
     };
     client.send_ok(Request::put(path).query("confirm", code)).map_err(CommandError::context("Nothing is recovered"))?;
+
     let mut done =
         "Recovered: this server leads. Add new servers; each becomes a voter once it has been well for ten seconds.\n"
             .to_owned();

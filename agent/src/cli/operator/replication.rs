@@ -62,6 +62,7 @@ fn show(status: &Status) -> String {
         });
         return format!("This datacenter copies no other.\n{}", secondaries.collect::<String>());
     }
+
     let state = match status.lag_seconds {
         _ if !status.running => "not started".to_owned(),
         0 => "up to date".to_owned(),
@@ -77,6 +78,7 @@ fn show(status: &Status) -> String {
     if !status.last_error_message.is_empty() {
         lines.push(format!("Last error:   {} {}", status.last_error, printable(&status.last_error_message)));
     }
+
     if !status.conflicts.is_empty() {
         lines.push("\n`lictor operator replication start` would delete or replace:".to_owned());
         lines.extend(status.conflicts.iter().map(|row| format!("  {}", printable(row))));

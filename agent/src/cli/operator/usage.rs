@@ -78,6 +78,7 @@ fn show(usage: &BTreeMap<String, Usage>, sections: Sections) -> String {
         for (datacenter, usage) in usage {
             text += &format!("{datacenter} Billable Service Instances: {}\n", usage.billable_service_instances);
         }
+
         let services = usage.values().map(|usage| usage.services).sum::<u64>().to_string();
         let rows = usage.iter().map(|(datacenter, usage)| {
             [datacenter.clone(), usage.services.to_string(), usage.billable_service_instances.to_string()]
@@ -85,12 +86,14 @@ fn show(usage: &BTreeMap<String, Usage>, sections: Sections) -> String {
         text += "\nBillable Services\n";
         let heads = ["Datacenter", "Services", "Service instances"];
         text += &table(heads, rows, ["Total".to_owned(), services, total.to_string()], sections.datacenters);
+
         let nodes = usage.values().map(|usage| usage.nodes).sum::<u64>().to_string();
         let rows = usage.iter().map(|(datacenter, usage)| [datacenter.clone(), usage.nodes.to_string(), String::new()]);
         text += "\n\nNodes\n";
         text += &table(["Datacenter", "Count", ""], rows, ["Total".to_owned(), nodes, String::new()], true);
         text += "\n\n";
     }
+
     if sections.connect {
         let counts = usage.iter().flat_map(|(datacenter, usage)| {
             usage.connect_service_instances.iter().map(move |(kind, count)| (datacenter, kind, *count))

@@ -37,11 +37,13 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         return Err(CommandError::Usage("Give the address of each server once: -server=IP".to_owned()));
     }
     let wan = wan_addresses(matches, servers.len())?;
+
     let primary = connection::primary(matches, environment)?;
     let primary_name = primary.cluster.datacenter.to_lowercase();
     if name == primary_name {
         return Err(CommandError::Refused(format!("{name} is the primary datacenter: choose another name")));
     }
+
     let all = Folder::all(matches)?;
     let connect = || {
         let client = connection::connect(matches, environment, &primary)?;
@@ -59,6 +61,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             )));
         }
     }
+
     let model = primary.model_server()?;
     let mut config = template(&model)?;
     let installed = flag_value(matches, "installed").map(PathBuf::from).or_else(|| install_dir(&config, &model));

@@ -43,9 +43,11 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         return Err(CommandError::Usage("Give the address of the new server: -server=IP".to_owned()));
     };
     let wan = wan_addresses(matches, 1)?;
+
     let mut folder = connection::selected(matches, environment)?;
     folder.refuse_kubernetes()?;
     let mut report = outdated::refuse(matches, environment, std::slice::from_ref(&folder), Change::NewServer(address))?;
+
     let mut servers = folder.all_servers();
     // A server whose files are missing is added again under its number. A removed one keeps its files.
     let former = folder.servers().into_iter().find(|(_, server)| server == address).map(|(number, _)| number);
@@ -53,12 +55,14 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     while former.is_none() && folder.server_dir(number).exists() {
         number += 1;
     }
+
     let dir = folder.server_dir(number);
     let is_repeated = dir.join(CONFIG).exists();
     let model = if is_repeated { dir.clone() } else { folder.model_server()? };
     let mut config = template(&model)?;
     let installed = flag_value(matches, "installed").map(PathBuf::from).or_else(|| install_dir(&config, &model));
     let installed = installed.unwrap_or_else(|| dir.clone());
+
     if is_repeated {
         let path = dir.join(CONFIG);
         let saved: Value = files::read_json(&path)?;
@@ -78,6 +82,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         if let Some(token) = initial_token(&folder) {
             config["acl"]["tokens"]["initial_management"] = token.into();
         }
+
         peers::join_settings(&mut config, &folder, number);
         servers.insert(number, address.clone());
         folder.cluster.servers = servers.into_values().collect();
@@ -85,6 +90,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         if let Some(address) = wan.first() {
             config["advertise_addr_wan"] = json!(address);
         }
+
         // Without the CA's key, the list must not change.
         folder.ca()?;
         // The list comes first and the configuration last, so that a repetition completes the same directory.
@@ -95,6 +101,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         report +=
             &format!("==> If the servers' tokens have changed since secure init, update them in {}\n", path.display());
     }
+
     report += &folder.lifetime_note(folder.server_days());
     report += &ca::replacement_note(&folder);
     report += &peers::update_all(&folder)?;

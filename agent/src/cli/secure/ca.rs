@@ -25,9 +25,11 @@ pub(super) fn add(folder: &Folder) -> Result<String, CommandError> {
     {
         return Ok(format!("==> This continues an unfinished replacement, so no further CA was generated\n{steps}"));
     }
+
     let (new, cross_signed) = agents::generate_successor(&old, CA_DAYS, now()).map_err(refused)?;
     let mut chain = certificates(&(cross_signed + &folder.cross_signed()?));
     chain.truncate(CROSS_SIGNED_MAX);
+
     let [ca_file, key_file] = folder.ca_files();
     let [ca_name, key_name] = authority_files(&folder.cluster.domain);
     folder.keep_copy(&ca_file, &ca_name)?;
@@ -53,6 +55,7 @@ pub(super) fn drop_old(folders: &[Folder]) -> Result<String, CommandError> {
         let begin = folder.command("renew -new-ca");
         return Ok(format!("==> There was no old CA left to drop. A replacement begins with: {begin}\n{steps}"));
     }
+
     let current = agents::signing_certificate(&all).map_err(refused)?;
     let presented = Vec::from_iter(folders.iter().flat_map(Folder::presented));
     for (server, certificate) in &presented {
@@ -62,9 +65,11 @@ pub(super) fn drop_old(folders: &[Folder]) -> Result<String, CommandError> {
             )));
         }
     }
+
     let [ca_name, _] = authority_files(&folder.cluster.domain);
     folder.keep_copy(&ca_file, &ca_name)?;
     files::write(&folder.operator(), &ca_name, PUBLIC, &current)?;
+
     let servers = folders.iter().flat_map(|folder| folder.servers().into_values());
     let unseen = servers.filter(|server| !presented.iter().any(|(seen, _)| seen == server));
     let note = |server| {

@@ -264,6 +264,7 @@ impl Folder {
         if self.cluster.secret.is_some() {
             return listed.take(1).collect();
         }
+
         let configured = std::fs::read_dir(&self.path).into_iter().flatten().flatten().filter_map(|entry| {
             let number: u16 =
                 entry.file_name().to_str()?.strip_prefix(&self.prefix)?.strip_prefix("server")?.parse().ok()?;
@@ -271,6 +272,7 @@ impl Folder {
             let address = |key: &str| config[key].as_str()?.parse().ok().filter(|ip: &IpAddr| !ip.is_unspecified());
             Some((number.into(), Address::Ip(address("advertise_addr").or_else(|| address("bind_addr"))?)))
         });
+
         // A name stays valid wherever its server binds.
         let is_named = |number| listed.clone().any(|server| matches!(server, (of, Address::Name(_)) if of == number));
         let configured: BTreeMap<usize, Address> = configured.filter(|(number, _)| !is_named(*number)).collect();

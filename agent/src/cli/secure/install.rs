@@ -38,6 +38,7 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
             source.display()
         )));
     }
+
     let mut contents = Vec::new();
     for (name, mode) in [(CA, PUBLIC), (CERTIFICATE, PUBLIC), (KEY, PRIVATE)] {
         contents.push((name, mode, files::read(&source.join(name))?));
@@ -46,6 +47,7 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
     if has_shared_port {
         contents.push((shared_port::FILE, PUBLIC, files::read(&source.join(shared_port::FILE))?));
     }
+
     let next_step = if is_on(matches, "certificates") && has_shared_port && !dir.join(shared_port::FILE).exists() {
         "Restart the agent, which opens the shared port: systemctl restart lictor".to_owned()
     } else if is_on(matches, "certificates") {
@@ -57,6 +59,7 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
         permit_one_bootstrap(&config, &dir)?;
         format!("Start the agent: {}", start_command(&dir))
     };
+
     for (name, mode, text) in contents {
         files::write(&dir, name, mode, &text)?;
     }

@@ -66,6 +66,7 @@ fn update(invitation: &Invitation, dir: &Path, matches: &ArgMatches) -> Result<O
             path.display()
         )));
     };
+
     let enrolment = enrolment_files(&data_dir(&old), old_token);
     let had_gossip = old["disable_gossip"] != true;
     let gains_key = !had_gossip && !invitation.no_gossip;
@@ -112,11 +113,13 @@ fn update(invitation: &Invitation, dir: &Path, matches: &ArgMatches) -> Result<O
         }
         Some(subject) => return Err(conflict(&path, subject)),
     };
+
     // Without an enrolment of this invitation, the directory may be another agent's.
     if may_differ && !enrolment.is_empty() {
         files::remove(&data_dir(&old).join(ServerCas::FILE))?;
     }
     files::write(dir, CONFIG, PRIVATE, &files::json(&new))?;
+
     let mut output = Output::line(report);
     if had_gossip && new["disable_gossip"] == true {
         output.stdout.extend(HAD_KEY.bytes());

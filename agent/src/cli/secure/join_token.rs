@@ -63,11 +63,13 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     if node.is_some() == flag_value(matches, "group").is_some() {
         return Err(CommandError::Usage("Give either -node for one machine, or -group for many".to_owned()));
     }
+
     let folder = connection::selected_if_any(matches, environment)?;
     // The pods of the chart's servers get new addresses at each restart, unlike its Services.
     if let Some(folder) = folder.as_ref().filter(|folder| servers.is_empty() && folder.cluster.secret.is_some()) {
         servers.extend(folder.cluster.servers.iter().map(lasting_service));
     }
+
     // A signed invitation names only its node.
     let is_plain = flag_values(matches, "service").is_empty() && !is_on(matches, "no-gossip");
     match (folder, node) {
@@ -100,15 +102,18 @@ fn sign(folder: Folder, node: String, validity: Duration, mut servers: Vec<Addre
         "iss": ISSUER, "aud": folder.audience(), "sub": node, "iat": issued, "exp": issued + validity.as_secs(), "jti": random_uuid()?,
     });
     let token = signer.sign(&claims).ok_or_else(no_randomness)?;
+
     if servers.is_empty() {
         servers = folder.servers().into_values().collect();
     }
+
     let mut stderr = String::new();
     if !is_plain_name(&node) {
         stderr = format!(
             "Warning: the servers will refuse {node:?}: use letters, digits, dots, - and _. For many machines, use -group\n"
         );
     }
+
     let Cluster { datacenter, domain, authority, .. } = folder.cluster;
     let invitation = Invitation {
         node: Some(node),

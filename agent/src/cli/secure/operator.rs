@@ -21,6 +21,7 @@ pub(super) fn create(folder: &Folder) -> Result<(), CommandError> {
     let [ca, _] = folder.ca_files();
     let [addresses, targets] = server_lines(folder);
     let variables = format!("{addresses}\n{}\n", path_lines(folder)?);
+
     let ca = json!(ca.file_name().unwrap_or_default().to_string_lossy());
     let cluster = json!(folder.cluster.datacenter);
     let prometheus = format!(
@@ -38,6 +39,7 @@ scrape_configs:
         labels: {{cluster: {cluster}}}
 "
     );
+
     for (name, mode, text) in [(VARIABLES, PRIVATE, variables), (PROMETHEUS, files::PUBLIC, prometheus)] {
         if !folder.operator().join(name).exists() {
             files::write(&folder.operator(), name, mode, &text)?;

@@ -43,6 +43,7 @@ pub(super) fn refuse(
     if is_on(matches, FORCE) {
         return Ok(String::new());
     }
+
     let mut report = String::new();
     for folder in folders {
         let path = folder.path.display();
@@ -51,6 +52,7 @@ pub(super) fn refuse(
                 "{path} is outdated, so nothing was changed: {evidence}. Use the current copy of the directory, or add -{FORCE}"
             ))
         };
+
         // A server that was off may still have a certificate of a CA that this folder has dropped.
         let [ca_name, _] = authority_files(&folder.cluster.domain);
         let known = folder.cluster.authority.clone() + &folder.copies_of(&ca_name);
@@ -64,6 +66,7 @@ pub(super) fn refuse(
         {
             return Err(outdated(format!("it still trusts an old CA, and another copy has renewed {server} since")));
         }
+
         // The chart decides which servers there are.
         if folder.cluster.secret.is_some() {
             continue;
@@ -75,6 +78,7 @@ pub(super) fn refuse(
         {
             return Err(outdated(format!("it lacks the datacenter {name}")));
         }
+
         let added = if let Change::NewServer(address) = change { Some(address) } else { None };
         match unknown_voters(matches, environment, folder, &responding, added) {
             Some(voters) if voters.is_empty() => {}
@@ -135,6 +139,7 @@ fn unknown_voters(
         let mut members = members.as_array().into_iter().flatten();
         members.any(|member| member["Tags"]["id"] == voter["ID"] && member["Status"] == MemberStatus::Alive.code())
     };
+
     // An operator may reach a server at another address than its peers do.
     let selves = Vec::from_iter(responding.iter().filter_map(|server| get(server, Request::get("/v1/agent/self"))));
     let listed = Vec::from_iter(folder.all_servers().into_values().chain(added.cloned()));
@@ -142,6 +147,7 @@ fn unknown_voters(
         selves.iter().any(|agent| agent["Config"]["NodeID"] == voter["ID"])
             || listed.iter().any(|server| is_address_of(server, voter))
     };
+
     let mut voters = peers["Servers"].as_array()?.clone();
     voters.retain(|voter| voter["Voter"] == true && is_alive(voter) && !is_listed(voter));
     // A server that responds but could not be read, as with an expired certificate, may be one of them.

@@ -29,6 +29,7 @@ pub(super) fn update_all(folder: &Folder) -> Result<String, CommandError> {
     if folder.cluster.secret.is_some() {
         return Ok(String::new());
     }
+
     let mut report = String::new();
     let mut configs = BTreeMap::new();
     for number in folder.servers().into_keys() {
@@ -37,6 +38,7 @@ pub(super) fn update_all(folder: &Folder) -> Result<String, CommandError> {
             Err(error) => report += &format!("==> {error}, so its list of servers was not updated\n"),
         }
     }
+
     let founders = founders(folder, &configs);
     for (number, old) in configs {
         let dir = folder.server_dir(number);
@@ -46,6 +48,7 @@ pub(super) fn update_all(folder: &Folder) -> Result<String, CommandError> {
         if new != old {
             files::write(&dir, CONFIG, PRIVATE, &files::json(&new))?;
         }
+
         if forms_cluster_alone(&old) && !forms_cluster_alone(&new) {
             let install = install_command(&dir, install_dir(&new, &dir).as_deref(), " -replace");
             report += &format!(

@@ -19,6 +19,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     };
     let mut folder = connection::selected(matches, environment)?;
     folder.refuse_kubernetes()?;
+
     let numbers = Vec::from_iter(
         folder.all_servers().into_iter().filter(|(_, server)| server == address).map(|(number, _)| number),
     );
@@ -29,12 +30,14 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             folder.cluster.datacenter
         )));
     }
+
     folder.cluster.removed.extend(numbers);
     if folder.servers().is_empty() {
         let add = folder.add_command("ADDRESS");
         return Err(CommandError::Refused(format!("{address} is the last server: first run {add}")));
     }
     folder.save()?;
+
     Ok(Output::text(format!(
         "==> Removed {address} from {}\n{}==> If it still runs: lictor leave -http-addr=https://{}\n\
          ==> If it has failed: lictor force-leave NAME\n",

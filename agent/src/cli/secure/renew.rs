@@ -62,6 +62,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         Some(name) => Folder::named(matches, &name).map(|folder| vec![folder]),
         None => Folder::all(matches),
     };
+
     let folders = read_folders()?;
     let change = match (is_on(matches, "new-ca"), is_on(matches, "drop-old-ca")) {
         (true, _) => Change::NewCa,
@@ -72,11 +73,13 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     if let Some(key) = matches.get_one::<String>("gossip-key") {
         return Ok(Output::text(report + &set_gossip_key(&folders, key, is_on(matches, "bootstrap"))?));
     }
+
     let ca_steps = match change {
         Change::NewCa => ca::add(&folders[0])?,
         Change::OldCaRemoval => ca::drop_old(&folders)?,
         _ => ca::replacement_note(&folders[0]),
     };
+
     // With the CAs that they have now.
     let mut folders = read_folders()?;
     let has_port_flags = SharedPort::update(&mut folders[0].cluster, matches)?;
@@ -84,6 +87,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         folders.truncate(1);
         folders[0].save()?;
     }
+
     let folder = &folders[0];
     let days = days.unwrap_or_else(|| folder.server_days());
     let mut servers = Vec::new();
@@ -98,6 +102,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         )));
     }
     servers.retain(|(.., address)| selected.is_empty() || selected.contains(address));
+
     let mut steps = Vec::new();
     for (datacenter, number, address) in servers {
         datacenter.certify(number, &address, days)?;
@@ -108,6 +113,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             None => format!("{INSTALL}{RELOAD}"),
         });
     }
+
     if folder.is_first() && folder.cluster.secret.is_none() {
         operator::create(folder)?;
     }
@@ -116,6 +122,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         report += &peers::update_all(datacenter)?;
     }
     report += &operator::update(folder)?;
+
     steps.dedup();
     steps.extend(folder.shared_port().filter(|_| has_port_flags).map(SharedPort::steps));
     let mut output = Output::text(report + &steps.concat() + &ca_steps + &folder.lifetime_note(days));

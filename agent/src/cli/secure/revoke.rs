@@ -95,12 +95,14 @@ fn revoke_invitation(client: &Client, id: &str, machines: bool, flags: &str) -> 
         "-invitation names no stored invitation: give an ID from lictor secure invitations, and its -datacenter";
     let invitation = all.iter().find(|invitation| id.parse() == Ok(invitation.id));
     let invitation = invitation.ok_or_else(|| CommandError::Refused(unknown.to_owned()))?;
+
     invitations::revoke(client, invitation, machines)?;
     let remainder = if machines && !invitation.group.is_empty() {
         remainder_of_group(invitation, &all, &invitations::machines(client)?, flags)
     } else {
         String::new()
     };
+
     let consequence = match invitation.machines {
         0 => String::new(),
         count if machines => {
@@ -254,6 +256,7 @@ fn revoke_gone(client: &Client, datacenter: &str, dry_run: bool) -> Result<Outpu
     if nodes::lacks_members(client) {
         return Err(CommandError::Refused(NO_MEMBERS.to_owned()));
     }
+
     let tokens: Vec<Value> =
         client.get("/v1/acl/tokens", &[]).map_err(CommandError::context("Error listing tokens"))?;
     let inventory = Inventory::read(client)?;
@@ -269,6 +272,7 @@ fn revoke_gone(client: &Client, datacenter: &str, dry_run: bool) -> Result<Outpu
         present
             .extend(rows.iter().filter_map(|row| row[field].as_str()).map(|name| format!("{name:?}").to_lowercase()));
     }
+
     let gone = gone(&tokens, &present, datacenter, clock::unix_ms());
     let mut report = String::new();
     for (node, tokens) in &gone {
@@ -279,6 +283,7 @@ fn revoke_gone(client: &Client, datacenter: &str, dry_run: bool) -> Result<Outpu
             &format!("{node}: tokens {}\n", tokens.iter().map(|token| accessor(token)).collect::<Vec<_>>().join(" "));
     }
     report += &repeated_enrolments(&tokens, &present);
+
     let done = if dry_run { "Would revoke" } else { "Revoked" };
     Ok(Output::text(format!("{report}==> {done} the tokens of {} machine(s)\n", gone.len())))
 }

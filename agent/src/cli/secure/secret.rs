@@ -24,6 +24,7 @@ pub(super) fn write(folder: &Folder, name: &str) -> Result<String, CommandError>
     for file in TOKENS.into_iter().chain([MANAGEMENT_TOKEN]) {
         data[file] = files::read(&folder.operator().join(file))?.trim().into();
     }
+
     let mut server: Map<String, Value> = files::read_json(&dir.join(CONFIG))?;
     server.retain(|key, _| !SET_BY_CHART.contains(&key.as_str()));
     let server = Value::Object(server);
@@ -37,6 +38,7 @@ pub(super) fn write(folder: &Folder, name: &str) -> Result<String, CommandError>
     });
     data["server.json"] = files::json(&server).into();
     data["client.json"] = files::json(&client).into();
+
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "stringData": data});
     files::write(&folder.path, FILE, PRIVATE, &files::json(&secret))?;
     let path = folder.path.join(FILE);

@@ -49,6 +49,7 @@ impl SharedPort {
         let names = names.ok_or_else(|| {
             CommandError::Usage(format!("-{NAME} must be a DNS name or an IP address, without a port"))
         })?;
+
         let networks = flag_values(matches, NETWORK);
         let is_valid = |network: &&String| MonitorConfig::new(&[network], Secret::default()).is_enabled();
         if let Some(invalid) = networks.iter().find(|network| !is_valid(network)) {
@@ -61,6 +62,7 @@ impl SharedPort {
                 "-{NETWORK} does not apply on Kubernetes: set sharedPort.networks of the chart"
             )));
         }
+
         let stored = &mut cluster.shared_port;
         let is_given = !names.is_empty() || !networks.is_empty();
         if !names.is_empty() {

@@ -37,6 +37,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             (definitions.iter().filter_map(|(_, definition)| id(definition)).collect(), stderr)
         }
     };
+
     let client = environment.client(matches)?;
     let node = matches.get_one::<String>("node");
     let mut lines = String::new();
@@ -55,6 +56,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         }
         lines.push_str(&format!("Deregistered service: {}\n", crate::cli::table::printable(&id)));
     }
+
     if let Some(node) = node.filter(|node| matches!(nodes::agent_status(&client, node), Ok(Some(Status::Critical)))) {
         stderr.push_str(&format!(
             "Warning: the agent of node {node:?} has failed. If it returns, it registers its services again.\n"

@@ -37,6 +37,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     if matches.contains_id("check-interval") && !matches.contains_id("check") {
         return Err(CommandError::Usage("-check-interval needs -check".to_owned()));
     }
+
     let (definitions, stderr) = match (paths.is_empty(), named) {
         (true, false) => {
             let text = "Service registration requires at least one file, or -name; see -help";
@@ -47,6 +48,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         // All of them are checked before the first is sent.
         (false, false) => super::read(&paths)?,
     };
+
     let client = environment.client(matches)?;
     let mut lines = String::new();
     for (file, definition) in &definitions {
@@ -80,6 +82,7 @@ fn from_flags(matches: &ArgMatches) -> Result<Value, CommandError> {
     if !tags.is_empty() {
         definition.insert("Tags".to_owned(), json!(tags));
     }
+
     let bad = |flag: &str, value: &str, form: &str| CommandError::Usage(format!("-{flag}={value}: write {form}"));
     let mut meta = Map::new();
     for pair in many("meta") {
@@ -89,6 +92,7 @@ fn from_flags(matches: &ArgMatches) -> Result<Value, CommandError> {
     if !meta.is_empty() {
         definition.insert("Meta".to_owned(), meta.into());
     }
+
     let mut tagged = Map::new();
     for pair in many("tagged-address") {
         let wrong = || bad("tagged-address", pair, "tag=address:port");
@@ -101,6 +105,7 @@ fn from_flags(matches: &ArgMatches) -> Result<Value, CommandError> {
     if !tagged.is_empty() {
         definition.insert("TaggedAddresses".to_owned(), tagged.into());
     }
+
     // The sidecar's variables describe the sidecar's own service.
     let options = Flags { matches, env: |_| None }.check_options()?;
     let checks = options.check_definitions().map_err(|error| CommandError::Usage(error.to_string()))?;

@@ -33,6 +33,7 @@ pub(super) fn arguments(command: Command) -> Command {
         "TEXT",
         "As -join, with an invitation from secure join-token; one for a node needs -data-dir [env: LICTOR_INVITATION, LICTOR_INVITATION_FILE]",
     );
+
     let mut command = command.next_help_heading("Embedded agent").arg(invitation);
     // The sidecar has these already.
     for flag in agent_flags()
@@ -87,6 +88,7 @@ impl AgentConfig {
                 "give -http-addr for an external agent or -join for an embedded one".to_owned(),
             ));
         }
+
         let mut args = flags::read(flags.matches)?;
         let members = flags.many("join");
         if !members.is_empty() && !is_given("join") {
@@ -100,6 +102,7 @@ impl AgentConfig {
                 None
             }
         };
+
         let is_temporary = !is_given("data-dir") && (args.paths.is_empty() || invitation.is_some());
         let data_dir = is_temporary.then(|| TemporaryDir::new(invitation.as_ref().map(purpose))).transpose()?;
         if let Some(invitation) = &invitation {
@@ -108,6 +111,7 @@ impl AgentConfig {
             let path = temporary.path().to_string_lossy();
             args.fragments.insert(0, format!("data_dir = {}", serde_json::Value::from(path)));
         }
+
         let (sources, resolved) = agent::load_for_start(&args)?;
         if resolved.server {
             return Err(CommandError::Usage(

@@ -297,6 +297,7 @@ impl Flags<'_> {
             let remedy = "Nothing to do: give -name or -service, -upstream, -http-upstream or -http-proxy; see lictor sidecar -h";
             return Err(CommandError::Usage(remedy.to_owned()));
         }
+
         let restart = self.parsed("restart", "write no or on-failure", |text| match text {
             "no" => Some(false),
             "on-failure" => Some(true),
@@ -305,6 +306,7 @@ impl Flags<'_> {
         if restart == Some(true) && command.is_empty() {
             return Err(usage("restart", "on-failure", "there is no program to restart; name it after --"));
         }
+
         Ok(Settings {
             command,
             restart_on_failure: restart.unwrap_or_default(),

@@ -31,6 +31,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         flag_value(matches, "directory").map_or_else(|| Path::new(PACKAGE_DATA_DIR).join("backups"), PathBuf::from);
     let mut files = find(&dir, DEPTH_MAX)?;
     files.sort_by(|a, b| (a.saved_ms(), a.path()).cmp(&(b.saved_ms(), b.path())));
+
     let date = |file: &BackupFile| rfc3339(file.saved_ms());
     let path = |file: &BackupFile| file.path().display().to_string();
     Ok(match format {

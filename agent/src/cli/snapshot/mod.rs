@@ -287,6 +287,7 @@ fn pretty(backup: &Snapshot, kv: Option<&BTreeMap<String, (u64, u64)>>) -> Strin
     let mut text = format!(
         " ID           {id}\n Size         {size}\n Index        {index}\n Term         {term}\n Version      {version}\n\n"
     );
+
     let rows = |heads: [&str; 3], rows: &mut dyn Iterator<Item = (String, u64, u64)>| {
         let mut lines = vec![heads.map(str::to_owned), ["----"; 3].map(str::to_owned)];
         let mut total = 0;
@@ -298,6 +299,7 @@ fn pretty(backup: &Snapshot, kv: Option<&BTreeMap<String, (u64, u64)>>) -> Strin
         lines.push(["Total".to_owned(), String::new(), format_size(total)]);
         lines.iter().map(|[a, b, c]| format!(" {}\n", format!("{a:<28} {b:<10} {c}").trim_end())).collect::<String>()
     };
+
     let all = backup.census.iter().map(|count| (count.name.to_owned(), count.records, count.bytes));
     text += &rows(["Type", "Count", "Size"], &mut { all });
     if let Some(kv) = kv {
@@ -307,6 +309,7 @@ fn pretty(backup: &Snapshot, kv: Option<&BTreeMap<String, (u64, u64)>>) -> Strin
             &mut kv.iter().map(|(name, (count, bytes))| (super::table::printable(name), *count, *bytes)),
         );
     }
+
     let datacenter = backup.source.datacenter.as_ref().map(|name| format!(" Datacenter   {}\n", name.escape_default()));
     let date = date_ms(backup).map(|unix_ms| format!(" Date         {}\n", rfc3339(unix_ms)));
     if datacenter.is_some() || date.is_some() {

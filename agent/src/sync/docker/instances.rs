@@ -103,6 +103,7 @@ pub(super) fn convert(settings: &Settings, inspection: &Inspection) -> Container
         ignored_variables: ignored_variables(config),
         errors: BTreeSet::new(),
     };
+
     // Podman still lists the ports of a stopped container.
     if container.health != Health::Stopped {
         container.listeners = ports::listeners(inspection);
@@ -134,6 +135,7 @@ impl Converter<'_> {
         if self.container.is_one_off {
             return;
         }
+
         let mut ports = self.ports.clone();
         self.report_missing(&ports);
         // Registrator also counts ignored ports.
@@ -143,6 +145,7 @@ impl Converter<'_> {
             self.container.is_ignored |= labels.is_on("IGNORE");
             !labels.is_on("IGNORE") && (self.settings.all || labels.has("NAME"))
         });
+
         if ports.len() > INSTANCES_MAX {
             return self.report(LabelError::TooManyPorts);
         }
@@ -150,6 +153,7 @@ impl Converter<'_> {
         if self.labels.size() + copied.size() > SIZE_MAX && !ports.is_empty() {
             return self.report(LabelError::TooLarge);
         }
+
         let recipient = copied.recipient(&ports);
         for (port, location) in ports {
             match self.instance(port, location, has_several) {
@@ -202,10 +206,12 @@ impl Converter<'_> {
         if has_several && !labels.has_own_name() {
             name = format!("{name}-{}", port.number);
         }
+
         let (address, number) = match location {
             Location::Host(bound) => (self.host_address(bound.ip()), bound.port()),
             Location::Container => (Some(self.own_address(labels)?), port.number),
         };
+
         for label in ["CHECK_SCRIPT", "CHECK_CMD"].into_iter().filter_map(|key| labels.get(key)) {
             self.report(LabelError::Command(label.name.to_owned()));
         }
@@ -218,6 +224,7 @@ impl Converter<'_> {
         {
             self.report(LabelError::CheckNeedsTcp(port.number));
         }
+
         Ok(Instance {
             id: self.id(labels, port)?,
             id_suffix: if labels.has("ID") { None } else { Some(port.id_suffix()) },

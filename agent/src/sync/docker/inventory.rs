@@ -111,6 +111,7 @@ impl Inventory {
             self.track(now, &summary.id);
             summaries.insert(summary.id.clone(), summary);
         }
+
         self.0.retain(|id, entry| summaries.contains_key(id) || !entry.has_ended());
         for (id, entry) in &mut self.0 {
             let summary = summaries.remove(id);
@@ -122,6 +123,7 @@ impl Inventory {
                 entry.due.get_or_insert(now);
             }
         }
+
         let mut entries: Vec<_> = self.0.values_mut().filter(|entry| !entry.is_absent()).collect();
         entries.sort_by_key(|entry| entry.inspected_at);
         for entry in entries.into_iter().take(ROTATION) {
@@ -135,9 +137,11 @@ impl Inventory {
         if event.action.starts_with("exec") {
             return false;
         }
+
         self.track(now, &event.actor.id);
         let Some(entry) = self.0.get_mut(&event.actor.id) else { return false };
         entry.due = Some(URGENT);
+
         if event.action == "start" {
             entry.stopping_until = None;
         } else if event.action == "kill"

@@ -76,6 +76,7 @@ impl Registration {
                 ..definition
             });
         }
+
         ServiceDefinition {
             id,
             name,
@@ -132,6 +133,7 @@ impl Mirror {
         agent: &AgentState,
     ) -> Vec<Write> {
         self.records.retain(|key, _| assignment.claims.contains_key(key) || agent.services.contains_key(key));
+
         let mut writes = Vec::new();
         for (key, claim) in &assignment.claims {
             let actions = self.records.entry(key.clone()).or_default().actions(now, settings, claim, agent);
@@ -140,6 +142,7 @@ impl Mirror {
         for &id in &assignment.obsolete {
             writes.push(Write { action: Action::Deregister, id: id.to_owned() });
         }
+
         // The time for a replacement begins again after the engine has failed.
         for (key, record) in &mut self.records {
             if record.health == Some(Health::Removed)
@@ -159,6 +162,7 @@ impl Mirror {
             };
             writes.push(Write { action, id: id.to_owned() });
         }
+
         writes.sort();
         writes.truncate(writes.partition_point(|write| write.action != Action::RunCheck) + RUNS_MAX);
         // A failure is reported for as long as its instance needs a write, even if that is another write by now.

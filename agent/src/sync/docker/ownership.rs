@@ -136,6 +136,7 @@ impl<'a> Assigner<'_, 'a> {
         for marked in self.marked.values().filter(|marked| marked.is_own) {
             registered.entry(marked.container).or_default().push(marked.service);
         }
+
         let mut known = Vec::new();
         let mut new = Vec::new();
         for (container_id, container) in self.inventory.containers() {
@@ -144,6 +145,7 @@ impl<'a> Assigner<'_, 'a> {
             if self.settings.ip.or(self.agent.address).is_none() && depends_on_family(container, &self.listeners) {
                 self.assignment.problems.insert(problem(container, UNKNOWN_FAMILY));
             }
+
             let is_ipv6 = self.agent.address.is_some_and(|address| address.is_ipv6());
             let instances = if is_ipv6 { &container.ipv6_instances } else { &container.instances };
             for instance in instances {
@@ -161,6 +163,7 @@ impl<'a> Assigner<'_, 'a> {
                 }
             }
         }
+
         known.append(&mut new);
         known
     }
@@ -221,6 +224,7 @@ impl<'a> Assigner<'_, 'a> {
                 .cloned()
                 .map_or(ClaimError::ForeignService, ClaimError::ForeignSource));
         }
+
         // The ID `web:1` would take the first check of the service `web`.
         for id in [container_check_id(&key), service_check_id(&key)] {
             if agent.check(&id).is_some_and(|check| folded(&check.service) != key) {
@@ -230,6 +234,7 @@ impl<'a> Assigner<'_, 'a> {
         if let Some((address, _)) = instance.rival.filter(|rival| self.listeners.contains(rival)) {
             return Err(ClaimError::OtherFamily(address));
         }
+
         let result = match settings.ip.or(agent.address) {
             Some(node) if instance.is_on_loopback() && !node.is_loopback() => return Err(ClaimError::Loopback),
             None if instance.is_on_loopback() => Err(ClaimError::Loopback),

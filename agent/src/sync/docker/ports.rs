@@ -57,6 +57,7 @@ pub(super) fn reachable<'a>(
         });
         return published.collect();
     }
+
     let exposed = bindings.keys().chain(inspection.config.exposed_ports.keys());
     let mut ports: BTreeSet<_> = exposed.filter_map(|port| Port::parse(port)).collect();
     for number in labels.named_ports() {
@@ -64,6 +65,7 @@ pub(super) fn reachable<'a>(
             ports.insert(Port { number, protocol: "tcp" });
         }
     }
+
     let location = |number| {
         if is_on_host { Location::Host((Ipv4Addr::UNSPECIFIED, number).into()) } else { Location::Container }
     };

@@ -43,6 +43,7 @@ impl<'a> Annotations<'a> {
         });
         let (port, number) = port.unwrap_or_else(|| (ports.first(), 0));
         let weight = reader.read("weight", "a number from 1 to 65535", positive).unwrap_or(1);
+
         let errors = reader.errors;
         let mut annotations =
             Self { is_synced, name, port, number, weight, tags: Vec::new(), meta: Vec::new(), errors };
@@ -53,6 +54,7 @@ impl<'a> Annotations<'a> {
             annotations.meta =
                 all.iter().filter_map(|(key, value)| Some((key.strip_prefix("meta-")?, value.as_str()))).collect();
         }
+
         if !is_synced {
             annotations.errors.retain(|error| matches!(error, AnnotationError::Invalid("sync", _)));
         }

@@ -92,6 +92,7 @@ impl<A: Agent> Catalog<'_, A> {
             meta: [(SOURCE.0.to_owned(), SOURCE.1.to_owned())].into(),
             other_fields: BTreeMap::new(),
         });
+
         if node.meta.get(SOURCE.0).is_none_or(|source| source != SOURCE.1) {
             return Err(CatalogError::ForeignNode(name.clone()));
         }
@@ -101,6 +102,7 @@ impl<A: Agent> Catalog<'_, A> {
             Some(false) => return Err(CatalogError::OtherCluster(name.clone())),
             None => return Err(CatalogError::UnknownCluster(name.clone())),
         }
+
         if !is_new && ClusterId::from_meta(&node.meta) == owner {
             return Ok(());
         }
@@ -113,6 +115,7 @@ impl<A: Agent> Catalog<'_, A> {
         let found = found.filter(|found| found.node.is_some());
         let rows = found.ok_or_else(|| CatalogError::NoNode(self.settings.node.clone()))?.services;
         let mut rows: BTreeMap<_, _> = rows.into_iter().flatten().map(|row| (row.id.clone(), row)).collect();
+
         let mut own_passes = None;
         for Check { id, service, kind, status, .. } in self.get::<Vec<Check>>("/v1/health/node/").await?.0 {
             if *id == *SESSION_CHECK {
@@ -123,6 +126,7 @@ impl<A: Agent> Catalog<'_, A> {
                 row.checks.push((id.to_string(), status == Status::Passing));
             }
         }
+
         let is_wanted = self.settings.critical_when_stopped;
         if own_passes != is_wanted.then_some(true) {
             let check = json!({

@@ -160,6 +160,7 @@ pub(super) fn convert(
     if is_excluded(settings, key, service) {
         return Ok(Vec::new());
     }
+
     let service = service.as_ref().map_err(|cause| unknown(ServiceError::Undecodable("it", cause.clone())))?;
     let targets = targets(service, slices, nodes).map_err(unknown)?;
     let mut targets = merge_families(targets, service.spec.primary_family());
@@ -167,10 +168,12 @@ pub(super) fn convert(
     if template.registration.service == "consul" {
         return Err(Skip { error: ServiceError::Reserved, serving: Some(BTreeSet::new()) });
     }
+
     // An endpoint is listed twice while it moves between slices, and a new pod can have the address of one that ends.
     targets.sort_by_key(|target| (target.address, target.passes == Some(false)));
     let mut instances: Vec<_> = targets.iter().filter_map(|target| template.instance(target)).collect();
     instances.dedup_by(|later, first| later.registration.address == first.registration.address);
+
     // The slices follow a renamed port only after its Service.
     if let Some(port) = template.port
         && instances.is_empty()

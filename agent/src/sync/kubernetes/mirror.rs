@@ -79,6 +79,7 @@ impl Mirror {
         if self.skipped.remove(key).is_some() || converted.is_err() {
             changed.extend(self.stored.values().filter(|row| is_of(row, key)).map(|row| row.id.clone()));
         }
+
         let mut former = BTreeMap::new();
         for id in self.ids.remove(key).into_iter().flatten() {
             let mut claims = self.wanted.remove(&id).unwrap_or_default();
@@ -87,6 +88,7 @@ impl Mirror {
                 self.wanted.insert(id, claims);
             }
         }
+
         let instances = converted.unwrap_or_else(|skip| {
             self.skipped.insert(key.clone(), skip);
             Vec::new()
@@ -100,6 +102,7 @@ impl Mirror {
             let claims = self.wanted.entry(id).or_insert_with(|| Vec::with_capacity(1));
             claims.insert(claims.partition_point(|(owner, _)| owner < key), (key.clone(), instance));
         }
+
         changed.extend(former.into_keys());
         self.mark(changed);
     }
@@ -201,6 +204,7 @@ impl Mirror {
         let row = Row { checks, ..registration.clone().into() };
         let stored = self.stored.get(id);
         let is_new = stored.is_none_or(|stored| stored.digest != row.digest);
+
         let mut operations = Vec::from_iter(is_new.then(|| self.on_service("set", &json!(registration))));
         let stored = stored.map_or(&[][..], |stored| &stored.checks);
         for (check, _) in stored.iter().filter(|old| !row.checks.iter().any(|new| new.0 == old.0)) {
@@ -217,6 +221,7 @@ impl Mirror {
             });
             operations.push(on_check("set", &check));
         }
+
         (!operations.is_empty()).then(|| Change { id: id.clone(), owner: owner.clone(), result: Some(row), operations })
     }
 

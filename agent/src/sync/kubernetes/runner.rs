@@ -85,6 +85,7 @@ pub(crate) async fn run(client: &impl Agent, settings: &Settings, mut stop: Sign
         let status = Arc::clone(&status);
         tokio::spawn(async move { metrics_port::serve(&listener, move |path| status.page(path)).await });
     }
+
     let runner = Runner { catalog, cluster, reported: RefCell::default(), problems: ProblemLog::default(), status };
     while let Err(error) = runner.attempt(&mut stop).await {
         if error.is_final() {
@@ -97,6 +98,7 @@ pub(crate) async fn run(client: &impl Agent, settings: &Settings, mut stop: Sign
             break;
         }
     }
+
     tracing::info!("sync stopped");
     Ok(())
 }
@@ -142,6 +144,7 @@ impl<'a, A: Agent> Runner<'a, A> {
     async fn sync(&self, lock: &Lock<'_, A>, sequencer: Option<String>) -> Result<Infallible, SyncError> {
         let sequencer = &sequencer.ok_or(SyncError::NoSequencer)?;
         self.status.active.set(true);
+
         let scopes = cluster::scopes(&self.cluster, self.catalog.settings).await?;
         let source = Source::new(scopes.clone(), cluster::may_read_nodes(&self.cluster).await);
         let watches = Watches { source: source.into(), changed: Notify::new(), needs_nodes: Notify::new() };
@@ -159,6 +162,7 @@ impl<'a, A: Agent> Runner<'a, A> {
             is_current: false,
             has_listed: false,
         };
+
         tokio::select! {
             error = writer.run(&watches) => Err(error),
             never = watches.run(&self.cluster, &scopes) => Ok(never),
@@ -246,6 +250,7 @@ impl<A: Agent> Writer<'_, A> {
         if self.identify(watches).await? {
             return Ok(());
         }
+
         if now() >= self.next_refresh {
             let (rows, is_filtered) = self.catalog.refresh().await?;
             self.mirror.set_stored(rows);
@@ -253,6 +258,7 @@ impl<A: Agent> Writer<'_, A> {
             self.is_filtered = is_filtered;
             return Ok(());
         }
+
         let batch = self.mirror.next_batch();
         if batch.is_empty() {
             let mut problems = self.mirror.problems();
@@ -272,6 +278,7 @@ impl<A: Agent> Writer<'_, A> {
             tracing::debug!(operations = operations.len(), refused = errors.len(), "sent a transaction");
             self.mirror.complete(batch, &errors);
         }
+
         self.failing_since = None;
         Ok(())
     }

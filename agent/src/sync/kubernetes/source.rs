@@ -130,14 +130,17 @@ impl Source {
                 _ => self.node_ports.remove(key),
             };
         }
+
         let is_listed = [&self.services.states, &self.slices.states].iter().all(|all| all.len() == self.scopes.len());
         if !is_listed || self.error().is_some() || (self.needs_nodes() && self.nodes.states.is_empty()) {
             return false;
         }
+
         let failed = self.scopes.iter().filter_map(|scope| Some((scope.clone(), self.scope_error(scope)?.to_owned())));
         let failed: BTreeMap<_, _> = failed.collect();
         let changed: Vec<_> = self.changed.extract_if(.., |(namespace, _)| !failed.contains_key(namespace)).collect();
         mirror.set_unknown(failed);
+
         let mut slices: BTreeMap<(&str, &str), Vec<_>> =
             changed.iter().map(|key| ((&*key.0, &*key.1), Vec::new())).collect();
         for ((namespace, _), slice) in self.slices.objects.iter().take_while(|_| !changed.is_empty()) {
@@ -145,11 +148,13 @@ impl Source {
                 list.push(&slice.content);
             }
         }
+
         let nodes = Nodes { objects: &self.nodes.objects, error: self.nodes.error(ALL) };
         for (key, slices) in changed.iter().zip(slices.values()) {
             let service = if settings.includes(&key.0) { self.services.objects.get(key) } else { None };
             let converted = service.map(|service| convert(settings, key, service, slices, nodes));
             mirror.set_service(key, converted.unwrap_or(Ok(Vec::new())));
+
             let annotations = service.and_then(|service| Some(Annotations::of(settings, service.as_ref().ok()?)));
             let is_alias =
                 matches!(service, Some(Ok(service)) if matches!(service.spec.r#type, ServiceType::ExternalName));

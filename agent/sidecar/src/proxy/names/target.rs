@@ -93,11 +93,13 @@ impl TargetParser {
         if head.uri.scheme().is_none() && head.uri.authority().is_some() != (head.method == Method::CONNECT) {
             return Err(invalid("the target must be HOST:PORT for CONNECT, and otherwise a URL or a path"));
         }
+
         let from_header = || Authority::try_from(head.headers.get(HOST)?.as_bytes()).ok();
         let authority = head.uri.authority().cloned().or_else(from_header);
         let default_port = if head.uri.scheme_str() == Some("https") { HTTPS_PORT } else { HTTP_PORT };
         let address = authority.as_ref().and_then(|authority| split(authority, default_port));
         let (host, port) = address.ok_or_else(|| invalid("the request names no valid host and port"))?;
+
         if let Some(name) = self.service(host) {
             check_scheme(&head.uri)?;
             let is_named = name.port.is_some() && matches!(port, HTTP_PORT | HTTPS_PORT);
@@ -106,6 +108,7 @@ impl TargetParser {
             }
             return Ok(Target::Service(Name { port: None, ..name }, Some(port)));
         }
+
         // A web page can make a browser send any `Host` here, but no absolute target.
         if head.uri.authority().is_none() || head.version == Version::HTTP_2 {
             let domain = self.dns.domain.to_ascii();

@@ -74,16 +74,19 @@ async fn open(router: &NameRouter, head: &mut request::Parts, owner: &Owner) -> 
     {
         return Err(Rejection::new(StatusCode::BAD_REQUEST, "CONNECT must have no body").into());
     }
+
     gateway::count_hop(&mut head.headers)?;
     let target = router.names.parser.parse(head)?;
     let destination = router.resolve(&target, head).await?;
     let preferred = destination.upstreams().first();
     preferred.inspect(|upstream| upstream.count(|counters| counters.connections += 1));
+
     if destination.has_instances() && preferred.is_some_and(|upstream| !upstream.options.is_passthrough) {
         let inner = router.for_tunnel(target);
         owner.spawn(|owner| serve(upgrade, inner, destination, owner));
         return Ok(());
     }
+
     if matches!(&target, Target::Host(address) if router.names.hosts.next_hops.depends_on_content(address)) {
         let for_tls = await_challenge(&*destination, head.clone()).await?;
         let inner = router.for_tunnel(target.clone());
@@ -91,6 +94,7 @@ async fn open(router: &NameRouter, head: &mut request::Parts, owner: &Owner) -> 
         owner.spawn(|owner| pass_by_content(upgrade, inner, target, head, for_tls, owner));
         return Ok(());
     }
+
     // Here the response can report a failure to connect.
     let tunnel = Tunnel::open(&*destination, head).await?;
     owner.spawn(|owner| async move {
@@ -126,6 +130,7 @@ async fn pass_by_content(
     static LOG_THROTTLE: OncePerMinute = OncePerMinute::new();
     let undelivered = Undelivered::new(&owner, true);
     let Some(mut client) = Socket::upgraded(upgrade, &owner).await else { return };
+
     // gRPC uses `https_proxy` even without TLS.
     if timeout(DETECTION_TIMEOUT, detect(&mut client)).await == Ok(Protocol::Http)
         && !client.unread.starts_with(b"PRI ")
@@ -133,6 +138,7 @@ async fn pass_by_content(
         head.extensions.insert(PlainTunnel);
         for_tls = None;
     }
+
     let open = async {
         if let Some(tunnel) = for_tls {
             return Ok(tunnel);
@@ -142,6 +148,7 @@ async fn pass_by_content(
     };
     let opened = open.await;
     drop(undelivered);
+
     match opened {
         Ok(tunnel) => tunnel.transfer(client, &owner).await,
         Err(refusal) if LOG_THROTTLE.allows() => {

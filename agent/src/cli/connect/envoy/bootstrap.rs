@@ -54,6 +54,7 @@ impl Bootstrap<'_> {
             let problem = "templates are not supported; edit the output of -bootstrap -no-central-config".to_owned();
             return Err(Error::Setting { key: "envoy_bootstrap_json_tpl".to_owned(), problem });
         }
+
         let by_ads = json!({"ads": {}, "initial_fetch_timeout": "0s", "resource_api_version": "V3"});
         let mut document = json!({
             "admin": {
@@ -79,6 +80,7 @@ impl Bootstrap<'_> {
                 },
             },
         });
+
         document["stats_config"] =
             objects("envoy_stats_config_json", &settings.envoy_stats_config_json)?.pop().unwrap_or_else(|| {
                 let tags = stats::tags(&settings.envoy_stats_tags, self.service, self.datacenter, self.deprecated_tags);
@@ -88,6 +90,7 @@ impl Bootstrap<'_> {
         if self.is_transparent {
             document["deferred_stat_options"] = json!({"enable_deferred_creation_stats": true});
         }
+
         let mut sinks = stats::sinks(&settings.envoy_statsd_url, &settings.envoy_dogstatsd_url, env)?;
         sinks.extend(objects("envoy_extra_stats_sinks_json", &settings.envoy_extra_stats_sinks_json)?);
         if !sinks.is_empty() {
@@ -96,6 +99,7 @@ impl Bootstrap<'_> {
         if !settings.envoy_stats_flush_interval.is_empty() {
             document["stats_flush_interval"] = json!(settings.envoy_stats_flush_interval);
         }
+
         if let Some(tracing) = objects("envoy_tracing_json", &settings.envoy_tracing_json)?.pop() {
             document["tracing"] = tracing;
         }
@@ -112,6 +116,7 @@ impl Bootstrap<'_> {
         }
         let mut clusters = vec![agent];
         clusters.extend(objects("envoy_extra_static_clusters_json", &settings.envoy_extra_static_clusters_json)?);
+
         let local = |name, address: &Value| cluster(name, address, "5s", "http_protocol_options");
         let mut listeners = Vec::new();
         if !settings.envoy_prometheus_bind_addr.is_empty() {
@@ -131,6 +136,7 @@ impl Bootstrap<'_> {
         if !listeners.is_empty() {
             clusters.push(local(ADMIN, &self.admin));
         }
+
         listeners.extend(objects("envoy_extra_static_listeners_json", &settings.envoy_extra_static_listeners_json)?);
         Ok(if listeners.is_empty() {
             json!({"clusters": clusters})

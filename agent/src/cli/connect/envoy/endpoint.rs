@@ -94,6 +94,7 @@ fn tls(authorities: &[PathBuf], options: &Options) -> Result<Value, Error> {
     if authorities.is_empty() {
         return Err(Error::NoAuthority);
     }
+
     // Inline, since Envoy may run where these files are not.
     let read = |path: &PathBuf| {
         lictor_base::input::read_utf8(path).map_err(|source| Error::File { path: path.display().to_string(), source })
@@ -103,6 +104,7 @@ fn tls(authorities: &[PathBuf], options: &Options) -> Result<Value, Error> {
         "tls_params": {"tls_maximum_protocol_version": "TLSv1_3"},
         "validation_context": {"trusted_ca": {"inline_string": trusted}},
     });
+
     if let Some(name) = options.tls_name() {
         let kind = if name.parse::<IpAddr>().is_ok() { "IP_ADDRESS" } else { "DNS" };
         context["validation_context"]["match_typed_subject_alt_names"] =

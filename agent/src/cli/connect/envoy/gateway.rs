@@ -47,6 +47,7 @@ pub(super) fn register(
     let id = id.unwrap_or_else(|| name.clone());
     let given = |flag| flag_value(matches, flag).map(|text| address(&text)).transpose();
     let tagged = |(host, port): &(String, u16)| json!({"Address": host, "Port": port});
+
     let lan = given("address")?.unwrap_or_else(|| (String::new(), DEFAULT_PORT));
     let mut service =
         json!({"Kind": kind.as_str(), "ID": id, "Name": name, "Address": lan.0, "Port": lan.1, "Proxy": {}});
@@ -59,6 +60,7 @@ pub(super) fn register(
                 json!({"envoy_gateway_no_default_bind": true, "envoy_gateway_bind_tagged_addresses": true});
         }
     }
+
     let mut bound = Vec::new();
     for text in flag_values(matches, "bind-address") {
         let unnamed = || Error::Address { address: text.clone(), problem: "write NAME=HOST:PORT".to_owned() };
@@ -70,6 +72,7 @@ pub(super) fn register(
         service["Proxy"]["Config"] =
             json!({"envoy_gateway_no_default_bind": true, "envoy_gateway_bind_addresses": addresses});
     }
+
     // An ingress gateway serves its readiness at `-address`, wherever its listeners are.
     let listening = bound.first().filter(|_| kind != ServiceKind::IngressGateway);
     let target = match listening.map_or(&lan, |(_, address)| address) {
@@ -83,6 +86,7 @@ pub(super) fn register(
         "Interval": "10s",
         "DeregisterCriticalServiceAfter": flag_value(matches, "deregister-after-critical").unwrap_or_else(|| "6h".to_owned()),
     });
+
     let context = CommandError::context(format!("Error registering service {name:?}"));
     client.send_ok(Request::put("/v1/agent/service/register").json(&service)).map_err(context)?;
     Ok(id)

@@ -48,6 +48,7 @@ fn cluster_pattern(tag: &str) -> String {
 pub(super) fn tags(fixed: &[String], service: &str, datacenter: &str, with_deprecated: bool) -> Vec<Value> {
     let fixed: Vec<_> = fixed.iter().map(|tag| tag.split_once('=').unwrap_or((tag, "1"))).collect();
     let mut tags: Vec<_> = fixed.iter().map(|(name, value)| json!({"tag_name": name, "fixed_value": value})).collect();
+
     let mut extract = |name: String, regex: String| tags.push(json!({"tag_name": name, "regex": regex}));
     let names = PARTS.map(|(name, ..)| name).into_iter().chain(["target", "full_target"]);
     for name in names.clone() {
@@ -63,6 +64,7 @@ pub(super) fn tags(fixed: &[String], service: &str, datacenter: &str, with_depre
     for name in names.filter(|name| with_deprecated && *name != "partition") {
         extract(format!("consul.{name}"), format!(r"^cluster\.{}", cluster_pattern(name)));
     }
+
     let own = [
         ("local_cluster", service),
         ("consul.source.service", service),

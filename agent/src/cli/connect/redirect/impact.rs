@@ -45,6 +45,7 @@ impl<'a> Impact<'a> {
         let Some(listeners) = &self.listeners else {
             return vec!["the listening ports that these rules capture cannot be read".to_owned()];
         };
+
         let addresses = listeners.iter().map(|listener| listener.address);
         let public = addresses.filter(|address| !address.ip().is_loopback() && !self.is_published(*address));
         let exception = if self.publications.is_none() { ", unless a container engine publishes them" } else { "" };
@@ -54,6 +55,7 @@ impl<'a> Impact<'a> {
                  without intentions"
             )
         });
+
         let published = self.publications.iter().flatten().flat_map(|publication| publication.ports.clone()).flatten();
         let published = self.list(published).map(|ports| {
             format!(
@@ -61,6 +63,7 @@ impl<'a> Impact<'a> {
                  publishing one to close it"
             )
         });
+
         captured.into_iter().chain(published).collect()
     }
 
@@ -138,11 +141,13 @@ impl OutsideView<'_> {
                  port, {EXPOSE}"
             ));
         }
+
         if check.exposed_port != 0 {
             let is_named = !proxy.address.is_empty() && proxy.address.parse::<IpAddr>().is_err();
             let remedy = "may be refused, because its proxy has a host name; register the proxy with an IP address";
             return (is_own && is_named).then(|| remedy.to_owned());
         }
+
         let port = match targets {
             Some(targets) => targets.iter().find(|target| self.own_addresses.contains(&target.ip()))?.port(),
             // The token may not write the check's service.

@@ -108,6 +108,7 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     if is_on(matches, "remove") {
         return execute(REMOVAL.to_owned(), "removed");
     }
+
     let mut rules = read_flags(matches)?;
     let mut warnings = Vec::new();
     let mut own_agent = None;
@@ -121,6 +122,7 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         }
         own_agent = node.is_none().then_some((client, proxy));
     }
+
     let impact = Impact::of(&rules, &namespace);
     warnings.extend(impact.on_checks(own_agent.as_ref()));
     warnings.extend(impact.on_ports());
@@ -132,12 +134,14 @@ fn read_flags(matches: &ArgMatches) -> Result<Rules, Error> {
     fn values<T: Clone + Send + Sync + 'static>(matches: &ArgMatches, name: &str) -> Vec<T> {
         matches.get_many(name).into_iter().flatten().cloned().collect()
     }
+
     let port = |name| matches.get_one::<u16>(name).copied().filter(|port| *port != 0);
     let mut excluded_users = values(matches, "exclude-uid");
     excluded_users.push(*matches.get_one("proxy-uid").ok_or(Error::NoUser)?);
     let default_port = Registration::default().outbound_port();
     let inbound_port = port("proxy-inbound-port").unwrap_or(0);
     let outbound_port = port("proxy-outbound-port").unwrap_or(default_port);
+
     match flag_value(matches, "proxy-id") {
         None if inbound_port == 0 => Err(Error::NoProxy),
         Some(_) if inbound_port != 0 || outbound_port != default_port => Err(Error::PortsWithId),

@@ -156,6 +156,7 @@ impl RawSettings {
         if let Some(flag) = CLOUD_FLAGS.iter().find(|flag| matches.contains_id(flag)) {
             return Err(SettingsError::Cloud(format!("-{flag}")));
         }
+
         let mut given = Self::default();
         let paths = [flag_values(matches, "config-dir"), flag_values(matches, "config-file")].concat();
         let blocks = config_file::blocks(&paths, &mut given.warnings)?;
@@ -163,12 +164,14 @@ impl RawSettings {
             return Err(SettingsError::NoBlock);
         }
         let added: Vec<_> = blocks.into_iter().map(|block| given.add(block)).collect();
+
         for &(flag, _) in KEYS {
             let switch = || matches.try_get_one::<bool>(flag).ok().flatten().map(bool::to_string);
             if let Some(text) = flag_values(matches, flag).pop().or_else(switch).filter(|text| !text.is_empty()) {
                 given.values.insert(flag, Value { text, origin: format!("-{flag}") });
             }
         }
+
         // Before any error is returned, so that the error is printed as JSON too.
         if given.text("log-json").as_deref() == Some("true") {
             console::use_json();

@@ -56,11 +56,13 @@ async fn probe(
     };
     let unreachable =
         |cause: String| Some(format!("its check cannot reach {target}: {cause}; let the agent reach it{remedy}"));
+
     if let Some((agent, network)) = agent.zip(network_of(container, instance.address))
         && !agent.addresses.contains_key(network)
     {
         return unreachable(format!("the agent's container {} is not in the network {network}", agent.name));
     }
+
     if container.health != Health::Running {
         return None;
     }
@@ -69,6 +71,7 @@ async fn probe(
     {
         return unreachable(cause(&error));
     }
+
     let status = http_status(&check.definition(target).http?).await.ok()?;
     status.is_redirection().then(|| {
         format!("the path of its check at {target} redirects ({status}), which is a failure; name the final path")
