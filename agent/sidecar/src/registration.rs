@@ -105,7 +105,7 @@ impl<'a, A: Agent> Registration<'a, A> {
                 match self.apply(phase).await {
                     Ok(()) => {
                         retry.succeeded();
-                        if let Some(is_healthy) = self.is_healthy.filter(|_| phase == Phase::Serving) {
+                        if let (Phase::Serving, Some(is_healthy)) = (phase, self.is_healthy) {
                             readiness.set_healthy(is_healthy);
                         }
                         interval.await;
@@ -206,7 +206,9 @@ impl<'a, A: Agent> Registration<'a, A> {
         let body = if is_waiting { self.service.waiting_body() } else { self.service.body.clone() };
         let body = &with_proxy_port(body, self.proxy.get().port);
 
-        self.is_waiting = self.is_waiting.filter(|_| !has_other_checks);
+        if has_other_checks {
+            self.is_waiting = None;
+        }
         let replaces_checks = !self.is_current || has_other_checks;
         let response = self.agent.send(request.query("replace-existing-checks", replaces_checks).json(body)).await?;
         // Consul reports this mistake of the client as 500.

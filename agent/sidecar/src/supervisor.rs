@@ -240,7 +240,9 @@ impl Supervisor<'_, '_> {
             sleep(drain).await;
             self.phase.send_replace(Phase::Stopped);
             // The program needs its upstreams to finish its requests.
-            if let Some(service) = self.settings.service.as_ref().filter(|_| self.proxy.registry.has_ports()) {
+            if let Some(service) = &self.settings.service
+                && self.proxy.registry.has_ports()
+            {
                 let closed = async {
                     while service.is_serving().await {
                         sleep(PORT_POLL_INTERVAL).await;

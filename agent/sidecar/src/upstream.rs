@@ -373,7 +373,8 @@ impl Upstream {
 
     /// The service that its instances belong to at present.
     pub(crate) fn current_spec(&self) -> UpstreamSpec {
-        self.spec.dotted().filter(|_| self.is_dotted.load(Relaxed)).unwrap_or_else(|| self.spec.clone())
+        let dotted = if self.is_dotted.load(Relaxed) { self.spec.dotted() } else { None };
+        dotted.unwrap_or_else(|| self.spec.clone())
     }
 
     pub(crate) fn report(&self) -> Report {

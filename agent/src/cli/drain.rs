@@ -40,7 +40,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
 
     let client = environment.client(matches)?;
     if let Err(error) = client.send_ok(Request::new(method, &path).queries(query)) {
-        let unknown = service.filter(|_| error.is_not_found());
+        let unknown = if error.is_not_found() { service } else { None };
         let suggestion =
             unknown.and_then(|id| maint::nearest_service(&client, &id).filter(|suggestion| *suggestion != id));
         return Err(CommandError::context(format!("Error {action} {subject}"))(error).hint(suggestion));

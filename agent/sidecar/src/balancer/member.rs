@@ -100,7 +100,7 @@ impl<T> Member<T> {
     }
 
     pub(super) fn latency(&self, now: Instant) -> Option<f64> {
-        self.latency.filter(|_| now.since(self.picked_at) < LATENCY_LIFETIME)
+        if now.since(self.picked_at) < LATENCY_LIFETIME { self.latency } else { None }
     }
 
     pub(super) fn begin(&mut self, now: Instant) {
@@ -177,9 +177,11 @@ impl<T> Member<T> {
 
     fn add_sample(&mut self, latency: Duration) {
         let sample = latency.as_secs_f64() + LATENCY_FLOOR;
-        self.latency = Some(match self.latency.filter(|_| !self.latency_expired) {
-            Some(average) => average + SMOOTHING * (sample.min(average * SAMPLE_LIMIT) - average),
-            None => sample,
+        self.latency = Some(match self.latency {
+            Some(average) if !self.latency_expired => {
+                average + SMOOTHING * (sample.min(average * SAMPLE_LIMIT) - average)
+            }
+            _ => sample,
         });
         self.latency_expired = false;
     }

@@ -279,9 +279,9 @@ impl Router for Client {
         let config = self.inbound.config.load();
         config.rules.normalize(head)?;
         // Replaced and not extended, so that a client cannot claim another identity.
-        match self.client_cert.as_ref().filter(|_| !config.rules.removes_client_cert) {
-            Some(value) => head.headers.insert(CLIENT_CERT, value.clone()),
-            None => head.headers.remove(CLIENT_CERT),
+        match &self.client_cert {
+            Some(value) if !config.rules.removes_client_cert => head.headers.insert(CLIENT_CERT, value.clone()),
+            _ => head.headers.remove(CLIENT_CERT),
         };
 
         if let Err(denial) = config.policy.authorize_request(&self.source, head) {

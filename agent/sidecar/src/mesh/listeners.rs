@@ -287,8 +287,8 @@ pub(super) fn positive(number: impl TryInto<u64>) -> Option<u64> {
 /// Nothing is queued, so each limit bounds what is in progress. HTTP/1 needs a connection for each request.
 pub(super) fn active_max(settings: &UpstreamConfig, protocol: &str) -> u64 {
     let limits = settings.limits.clone().unwrap_or_default();
-    let connections = limits.max_connections.filter(|_| !matches!(protocol, "http2" | "grpc"));
-    let requests = limits.max_concurrent_requests.filter(|_| is_http(protocol));
+    let connections = if matches!(protocol, "http2" | "grpc") { None } else { limits.max_connections };
+    let requests = if is_http(protocol) { limits.max_concurrent_requests } else { None };
     connections.into_iter().chain(requests).min().map_or(u64::MAX, |limit| positive(limit).unwrap_or_default())
 }
 

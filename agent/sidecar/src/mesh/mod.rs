@@ -120,7 +120,9 @@ impl<'a> Mesh<'a> {
                 () = sleep(BIND_RETRY_INTERVAL), if self.listeners.has_closed_port() => self.open(),
             };
             let error = result.err().map(|error| error.to_string());
-            if let Some(error) = error.as_ref().filter(|_| error != logged) {
+            if error != logged
+                && let Some(error) = &error
+            {
                 tracing::warn!("{error}");
             }
             logged = error;
@@ -147,7 +149,7 @@ impl<'a> Mesh<'a> {
         let result = self.listeners.open();
         let is_reachable = self.listeners.is_reachable();
         let port = self.context.snapshot.borrow().as_ref().map(|snapshot| snapshot.registration.port);
-        self.status.set(ProxyStatus { is_reachable, port: port.filter(|_| is_reachable) });
+        self.status.set(ProxyStatus { is_reachable, port: if is_reachable { port } else { None } });
         result
     }
 

@@ -66,7 +66,7 @@ impl RouteTable {
 
     /// The destination of a TCP connection.
     pub(super) fn connect(&self) -> Option<&Destination> {
-        self.routes.last().filter(|_| self.problem.is_none())?.split()
+        if self.problem.is_none() { self.routes.last()?.split() } else { None }
     }
 
     /// Chooses the destination, and changes the request's path and headers for it.

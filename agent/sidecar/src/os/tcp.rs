@@ -82,7 +82,7 @@ pub(crate) fn send_state(socket: &tokio::net::TcpStream) -> io::Result<SendState
     let size = kernel.read(&mut response)?;
 
     let is_found = response[TYPE..].starts_with(&SOCK_DIAG_BY_FAMILY.to_ne_bytes());
-    let queue = response[..size].get(QUEUE..).and_then(<[u8]>::first_chunk).filter(|_| is_found);
+    let queue = if is_found { response[..size].get(QUEUE..).and_then(<[u8]>::first_chunk) } else { None };
     let unacknowledged = u32::from_ne_bytes(*queue.ok_or(io::ErrorKind::NotFound)?);
     Ok(SendState { unacknowledged, retransmissions: response[RETRANSMISSIONS] })
 }

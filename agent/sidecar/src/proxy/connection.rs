@@ -162,7 +162,10 @@ async fn serve_http1(mut client: Socket, routing: &Routing, buffers: &Semaphore,
 
     let Some((io, read_buf)) = connection.into_parts().map(|parts| (parts.io, parts.read_buf)) else {
         // hyper ends a connection by handing it to the last request for an upgrade, even if that was declined.
-        let declined = lock(&upgrade).take().filter(|_| !activity.is_tunnel.load(Relaxed))?;
+        let declined = lock(&upgrade).take()?;
+        if activity.is_tunnel.load(Relaxed) {
+            return None;
+        }
         let mut client = Socket::upgraded(declined, owner).await?;
         if client.shutdown().await.is_ok() && !activity.is_reusable.load(Relaxed) {
             client.discard_input().await;

@@ -156,8 +156,8 @@ pub(super) async fn forward(
     if let Some(reason) = headers::ambiguity(&head) {
         return (error_response(Rejection::new(StatusCode::BAD_REQUEST, reason), is_grpc), body.is_end_stream());
     }
-    let expectation =
-        head.headers.remove(header::EXPECT).filter(|_| head.version == Version::HTTP_11 && !body.is_end_stream());
+    let expectation = head.headers.remove(header::EXPECT);
+    let expectation = if head.version == Version::HTTP_11 && !body.is_end_stream() { expectation } else { None };
     let upgrade = headers::prepare_request(&mut head, router.service()).map(|upgrade| (upgrade, owner.clone()));
     let Plan { mut upstream, mut fallbacks, forwarding } = match router.route(&mut head) {
         Ok(plan) => plan,
@@ -170,7 +170,9 @@ pub(super) async fn forward(
     if let Some(version) = forwarding.version {
         headers::convert_request(&mut head, version, router.service());
     }
-    if let Some(client) = client.filter(|_| upstream.options.adds_forwarded_for) {
+    if let Some(client) = client
+        && upstream.options.adds_forwarded_for
+    {
         headers::add_forwarded_for(&mut head.headers, client);
     }
 

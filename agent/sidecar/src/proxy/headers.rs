@@ -94,13 +94,14 @@ pub(super) fn prepare_request(head: &mut request::Parts, host: &str) -> Option<O
     }
 
     // After an upgrade to HTTP/2, all requests of the connection would go to one instance.
-    let upgrade = upgrade.filter(|_| has_token(headers, CONNECTION, "upgrade") && !has_token(headers, UPGRADE, "h2c"));
+    let upgrades =
+        upgrade.is_some() && has_token(headers, CONNECTION, "upgrade") && !has_token(headers, UPGRADE, "h2c");
     let accepts_trailers = has_token(headers, TE, "trailers");
-    strip(headers, upgrade.is_some());
+    strip(headers, upgrades);
     if accepts_trailers {
         headers.insert(TE, HeaderValue::from_static("trailers"));
     }
-    upgrade
+    if upgrades { upgrade } else { None }
 }
 
 /// Converts a prepared request. `host` is for requests without a valid one.

@@ -66,7 +66,7 @@ impl Stream {
 
     /// Fails an operation that would wait, if the connection must end.
     fn checked<T>(&mut self, result: Poll<io::Result<T>>, context: &Context<'_>) -> Poll<io::Result<T>> {
-        let Some(link) = self.link.as_ref().filter(|_| result.is_pending()) else { return result };
+        let (Poll::Pending, Some(link)) = (&result, &self.link) else { return result };
         if let Err(error) = link.check(self.socket(), context) {
             self.was_reset = true;
             self.set_reset_on_close(true);
@@ -77,7 +77,8 @@ impl Stream {
 
     fn checked_write<T>(&mut self, result: Poll<io::Result<T>>, context: &Context<'_>) -> Poll<io::Result<T>> {
         let result = self.checked(result, context);
-        self.blocked = self.link.as_ref().filter(|_| result.is_pending()).map(|link| link.connections.exit_guard());
+        let waiting = if result.is_pending() { self.link.as_ref() } else { None };
+        self.blocked = waiting.map(|link| link.connections.exit_guard());
         result
     }
 

@@ -23,8 +23,10 @@ pub(super) fn in_file(path: &str) -> Result<Vec<TemplatedPolicy>, CommandError> 
 fn read(text: &str) -> Result<Vec<TemplatedPolicy>, FileError> {
     let mut found = Vec::new();
     for (key, value) in &parse_once(text)? {
-        let blocks = labelled(value).filter(|_| key.eq_ignore_ascii_case("TemplatedPolicy")).ok_or(FileError::Shape)?;
-        for (name, body) in blocks {
+        if !key.eq_ignore_ascii_case("TemplatedPolicy") {
+            return Err(FileError::Shape);
+        }
+        for (name, body) in labelled(value).ok_or(FileError::Shape)? {
             let template_variables = variables(body).ok_or(FileError::Shape)?;
             found.push(TemplatedPolicy {
                 template_name: name.to_owned(),

@@ -108,8 +108,8 @@ impl Options {
         options.token = flag_or_variable("token", "HTTP_TOKEN").unwrap_or_default().into();
         // As in Consul, both flags take precedence over both variables.
         let has_flag = |flag| given(flag).is_some_and(|text| !text.is_empty());
-        if let Some(path) =
-            flag_or_variable("token-file", "HTTP_TOKEN_FILE").filter(|_| has_flag("token-file") || !has_flag("token"))
+        if let Some(path) = flag_or_variable("token-file", "HTTP_TOKEN_FILE")
+            && (has_flag("token-file") || !has_flag("token"))
         {
             let secret = read_token("-token-file", options.token_file.insert(PathBuf::from(&path)))?;
             if !secret.is_empty() {

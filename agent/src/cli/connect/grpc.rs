@@ -36,8 +36,8 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let options = environment.client_options(matches)?;
     let own = setting(matches, environment, "grpc-ca-file", "CONSUL_GRPC_CACERT").map(PathBuf::from);
     let authorities = if own.is_some() { own.as_slice() } else { options.ca_files() };
-    if let Some(name) =
-        options.remote_name().filter(|_| setting(matches, environment, "grpc-addr", "CONSUL_GRPC_ADDR").is_none())
+    if let Some(name) = options.remote_name()
+        && setting(matches, environment, "grpc-addr", "CONSUL_GRPC_ADDR").is_none()
     {
         return Err(CommandError::Usage(format!(
             "Give the agent's gRPC port too, as in -grpc-addr=https://{name}:8503"

@@ -36,7 +36,7 @@ impl Bundle {
         };
 
         // Users may name the archive itself, too.
-        let name = given.to_str().and_then(|name| name.strip_suffix(".tar.gz")).filter(|_| archive);
+        let name = if archive { given.to_str().and_then(|name| name.strip_suffix(".tar.gz")) } else { None };
         let name = name.filter(|name| !name.is_empty()).map_or_else(|| given.to_owned(), OsString::from);
         let directory = output.with_file_name(&name);
         let archive = archive.then(|| output.with_file_name(with_suffix(&name, ".tar.gz")));

@@ -187,7 +187,8 @@ fn agent_tokens(config: &Resolved, report: &mut Report) {
 
     report.unexamined("Whether the servers accept the agent's tokens. A running agent reports that.");
     let mut own = config.acl.tokens.clone();
-    match config.data_dir.as_deref().filter(|_| config.acl.persist).map(tokens::TokenFile::load).transpose() {
+    let dir = if config.acl.persist { config.data_dir.as_deref() } else { None };
+    match dir.map(tokens::TokenFile::load).transpose() {
         Ok(Some(saved)) => saved.apply(&mut own),
         Ok(None) => {}
         Err(problem) => return report.unexamined(format!("The agent's tokens: {problem}")),

@@ -20,7 +20,8 @@ const ELSEWHERE: &str = "Run this on the machine where the lookup fails, or name
 pub(super) fn resolve(lookup: &Lookup, dns: &Listener, catalog: Option<&Catalog>, access: Access, report: &mut Report) {
     let service = &lookup.service;
     let text = format!("{service}.service.{}", dns.domain);
-    let Some(name) = Name::from_ascii(format!("{text}.")).ok().filter(|_| !service.contains('.')) else {
+    let name = if service.contains('.') { None } else { Name::from_ascii(format!("{text}.")).ok() };
+    let Some(name) = name else {
         let cause = format!("{service:?} is not one DNS label");
         let remedy = "Name the service with at most 63 letters, digits and dashes.";
         return report.add(Finding::critical("dns-name", "Name not valid in DNS", cause, remedy));
@@ -43,10 +44,11 @@ pub(super) fn resolve(lookup: &Lookup, dns: &Listener, catalog: Option<&Catalog>
             let lacks_records = |kind| dns::query(server, &name, kind).is_ok_and(|response| response.records == 0);
             if response.records > 0 && [RecordType::A, RecordType::AAAA].into_iter().all(lacks_records) {
                 report.add(no_address(&text, catalog.map_or(&[], |catalog| &catalog.instances)));
-            } else if let Some(selection) = lookup.selection.as_ref().filter(|_| response.records > 0) {
-                resolve_selection(selection, server, dns, catalog, report);
             } else if response.records > 0 {
-                report.notes.push(resolves(&text, server, response, dns));
+                match &lookup.selection {
+                    Some(selection) => resolve_selection(selection, server, dns, catalog, report),
+                    None => report.notes.push(resolves(&text, server, response, dns)),
+                }
             }
         }
         Err(problem) if dns.location != Location::Local => report.unexamined(format!("DNS: {problem}. {ELSEWHERE}")),

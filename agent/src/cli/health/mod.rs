@@ -77,7 +77,11 @@ impl Selection {
 
     /// The monitored checks of these instances and their nodes.
     fn votes(&self, client: &Client, instances: &[Instance]) -> Vec<MonitoredCheck> {
-        let Some(service) = self.service.as_ref().filter(|_| !instances.is_empty()) else { return Vec::new() };
+        let Some(service) = &self.service else { return Vec::new() };
+        if instances.is_empty() {
+            return Vec::new();
+        }
+
         let shown: BTreeSet<_> =
             instances.iter().flat_map(|instance| [(&*instance.node, &*instance.id), (&*instance.node, "")]).collect();
         let read = votes::of_service(client, service)

@@ -40,7 +40,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let mut query = Vec::new();
     if on("keys") {
         query.push(("keys", String::new()));
-        let separator = matches.get_one::<String>("separator").filter(|_| !on("recurse"));
+        let separator = if on("recurse") { None } else { matches.get_one::<String>("separator") };
         query.extend(separator.map(|separator| ("separator", separator.clone())));
     } else if on("recurse") {
         query.push(("recurse", String::new()));

@@ -90,8 +90,10 @@ fn is_known(status: &Status) -> bool {
 fn finish(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let client = environment.client(matches)?;
     let status = wait(&client, is_known)?;
-    let objection = status.problems.first().or(status.warning.as_ref());
-    if let Some(objection) = objection.filter(|_| status.phase == "running" && !is_on(matches, "force")) {
+    if status.phase == "running"
+        && !is_on(matches, "force")
+        && let Some(objection) = status.problems.first().or(status.warning.as_ref())
+    {
         return Err(CommandError::Refused(format!(
             "The move was not finished: {objection}. Correct that, or add -force."
         )));

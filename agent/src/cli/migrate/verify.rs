@@ -167,8 +167,9 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         old.extend(saved.iter().flat_map(|store| saved::rows(store, table.name, &present)));
         old.retain(|row| !is_of_server(table, row, &servers));
         let new = table.read(&lictor).map_err(CommandError::context(format!("Error reading {what} of lictor")))?;
-        let unknown = agents.difference(&present).filter(|_| table.name == NODES && saved.is_none());
-        comparisons.push(Comparison { not_compared: unknown.cloned().collect(), ..table.compare(&old, &new) });
+        let misses_agents = table.name == NODES && saved.is_none();
+        let not_compared = if misses_agents { agents.difference(&present).cloned().collect() } else { Vec::new() };
+        comparisons.push(Comparison { not_compared, ..table.compare(&old, &new) });
     }
 
     let (code, verdict) = if comparisons.iter().any(|table| table.missing.len() + table.different.len() > 0) {

@@ -53,12 +53,14 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         return already_added(existing, &servers, connect);
     }
     // Behind NAT, two datacenters may use the same private addresses.
-    for other in all.iter().filter(|_| wan.is_empty()) {
-        if let Some(taken) = other.servers().into_values().find(|address| servers.contains(address)) {
-            let other = &other.cluster.datacenter;
-            return Err(CommandError::Refused(format!(
-                "{taken} is a server of {other}: give the addresses of new machines"
-            )));
+    if wan.is_empty() {
+        for other in &all {
+            if let Some(taken) = other.servers().into_values().find(|address| servers.contains(address)) {
+                let other = &other.cluster.datacenter;
+                return Err(CommandError::Refused(format!(
+                    "{taken} is a server of {other}: give the addresses of new machines"
+                )));
+            }
         }
     }
 

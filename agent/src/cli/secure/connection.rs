@@ -30,7 +30,8 @@ pub(super) fn primary(matches: &ArgMatches, environment: &Environment) -> Result
     let first = added.remove(0);
     let primary_known_to = |folder: &Folder, server: Address| {
         let agent = probe(matches, environment, folder, &server, Request::get("/v1/agent/self"))?;
-        agent["Config"]["PrimaryDatacenter"].as_str().filter(|_| agent["Config"]["Server"] == true).map(str::to_owned)
+        let config = &agent["Config"];
+        if config["Server"] == true { config["PrimaryDatacenter"].as_str().map(str::to_owned) } else { None }
     };
     let servers = added.iter().flat_map(|folder| folder.servers().into_values().map(move |server| (folder, server)));
     let running = servers.take(SERVERS_MAX).find_map(|(folder, server)| primary_known_to(folder, server));
@@ -63,11 +64,14 @@ pub(super) fn probe(
     request: Request,
 ) -> Option<Value> {
     // The environment may name an agent of another cluster, which must not get this folder's token.
-    let given = |name: &str| flag(matches, name).filter(|_| name.starts_with("client-") || name.starts_with("token"));
-    let is_credential = |name: &str| name.contains("_CLIENT_") || name.contains("_TOKEN");
+    let given =
+        |name: &str| if name.starts_with("client-") || name.starts_with("token") { flag(matches, name) } else { None };
     let env = |name: &str| {
-        variable(environment, name).filter(|_| is_credential(name)).or_else(|| default(folder, server, name))
+        let is_credential = name.contains("_CLIENT_") || name.contains("_TOKEN");
+        let value = if is_credential { variable(environment, name) } else { None };
+        value.or_else(|| default(folder, server, name))
     };
+
     let client = Client::new(Options::resolve(&given, false, &env).ok()?).ok()?;
     client.block_on(async { timeout(PROBE_TIMEOUT, client.send(request)).await }).ok()?.ok()?.json().ok()
 }
@@ -84,7 +88,7 @@ fn client(
 
 /// `-datacenter` selects files here, and is no parameter of the requests.
 fn flag(matches: &ArgMatches, name: &str) -> Option<String> {
-    matches.try_get_one::<String>(name).ok().flatten().filter(|_| name != "datacenter").cloned()
+    if name == "datacenter" { None } else { matches.try_get_one::<String>(name).ok().flatten().cloned() }
 }
 
 fn variable(environment: &Environment, name: &str) -> Option<String> {

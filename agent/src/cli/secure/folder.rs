@@ -312,7 +312,7 @@ impl Folder {
 
     /// `None` also on Kubernetes, where the chart has the port's settings, and the folder only its names.
     pub(super) fn shared_port(&self) -> Option<&SharedPort> {
-        self.cluster.shared_port.as_ref().filter(|_| self.cluster.secret.is_none())
+        if self.cluster.secret.is_none() { self.cluster.shared_port.as_ref() } else { None }
     }
 
     /// The first half of [`Self::certify`], which writes nothing.

@@ -124,7 +124,9 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     report += &operator::update(folder)?;
 
     steps.dedup();
-    steps.extend(folder.shared_port().filter(|_| has_port_flags).map(SharedPort::steps));
+    if has_port_flags {
+        steps.extend(folder.shared_port().map(SharedPort::steps));
+    }
     let mut output = Output::text(report + &steps.concat() + &ca_steps + &folder.lifetime_note(days));
     if agents::days_left(&folder.cluster.authority, now()) + 1 < u64::from(days) {
         let replace = folder.command("renew -new-ca");

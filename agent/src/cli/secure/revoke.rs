@@ -276,8 +276,10 @@ fn revoke_gone(client: &Client, datacenter: &str, dry_run: bool) -> Result<Outpu
     let gone = gone(&tokens, &present, datacenter, clock::unix_ms());
     let mut report = String::new();
     for (node, tokens) in &gone {
-        for token in tokens.iter().filter(|_| !dry_run) {
-            delete(client, token)?;
+        if !dry_run {
+            for token in tokens {
+                delete(client, token)?;
+            }
         }
         report +=
             &format!("{node}: tokens {}\n", tokens.iter().map(|token| accessor(token)).collect::<Vec<_>>().join(" "));

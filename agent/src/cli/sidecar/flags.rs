@@ -158,9 +158,11 @@ impl Flags<'_> {
 
     pub(super) fn many(&self, flag: &str) -> Vec<String> {
         let given = flag_values(self.matches, flag);
-        match self.variable(flag).filter(|_| given.is_empty()) {
-            Some(list) => list.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect(),
-            None => given,
+        match self.variable(flag) {
+            Some(list) if given.is_empty() => {
+                list.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect()
+            }
+            _ => given,
         }
     }
 

@@ -161,7 +161,10 @@ pub(super) fn split(authority: &Authority, default_port: u16) -> Option<(&str, u
 
 /// Turns an absolute target into a path. A `Host` that differs stays, as it would on a direct connection.
 pub(crate) fn to_origin_form(head: &mut request::Parts) {
-    let Some(authority) = head.uri.authority().filter(|_| head.version != Version::HTTP_2) else { return };
+    if head.version == Version::HTTP_2 {
+        return;
+    }
+    let Some(authority) = head.uri.authority() else { return };
     if !head.headers.contains_key(HOST) {
         head.headers.extend(HeaderValue::from_str(without_user(authority)).map(|host| (HOST, host)));
     }

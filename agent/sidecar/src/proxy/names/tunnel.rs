@@ -64,9 +64,13 @@ pub(in crate::proxy) fn respond<'a>(
 }
 
 async fn open(router: &NameRouter, head: &mut request::Parts, owner: &Owner) -> Result<(), Refusal> {
-    let is_supported = head.version != Version::HTTP_2 && router.tunnel.is_none();
-    let Some(upgrade) = head.extensions.remove::<OnUpgrade>().filter(|_| is_supported) else {
-        return Err(Rejection::new(StatusCode::NOT_IMPLEMENTED, "CONNECT needs an HTTP/1 connection of its own").into());
+    let upgrade = match head.extensions.remove::<OnUpgrade>() {
+        Some(upgrade) if head.version != Version::HTTP_2 && router.tunnel.is_none() => upgrade,
+        _ => {
+            return Err(
+                Rejection::new(StatusCode::NOT_IMPLEMENTED, "CONNECT needs an HTTP/1 connection of its own").into()
+            );
+        }
     };
     // hyper would discard the tunnel's first bytes as that body.
     if head.headers.contains_key(header::TRANSFER_ENCODING)

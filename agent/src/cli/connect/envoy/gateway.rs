@@ -74,7 +74,7 @@ pub(super) fn register(
     }
 
     // An ingress gateway serves its readiness at `-address`, wherever its listeners are.
-    let listening = bound.first().filter(|_| kind != ServiceKind::IngressGateway);
+    let listening = if kind == ServiceKind::IngressGateway { None } else { bound.first() };
     let target = match listening.map_or(&lan, |(_, address)| address) {
         (host, port) if ["", "0.0.0.0", "::"].contains(&host.as_str()) => format!("127.0.0.1:{port}"),
         (host, port) if host.contains(':') => format!("[{host}]:{port}"),

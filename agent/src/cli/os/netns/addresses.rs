@@ -11,7 +11,8 @@ pub(super) fn addresses(tables: &str) -> impl Iterator<Item = IpAddr> {
         }
         match u128::from_str_radix(line.get(..32).unwrap_or_default(), 16) {
             Ok(bits) => Some(Ipv6Addr::from_bits(bits).into()),
-            Err(_) => last.filter(|_| line == "/32 host LOCAL"),
+            Err(_) if line == "/32 host LOCAL" => last,
+            Err(_) => None,
         }
     })
 }

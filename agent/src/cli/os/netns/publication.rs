@@ -22,7 +22,11 @@ impl Publication {
     /// From a rule of nftables or iptables.
     pub(super) fn parse(rule: &str) -> Option<Self> {
         let rule = rule.to_ascii_lowercase();
-        let (_, rest) = rule.split_once("dport").filter(|_| rule.contains("dnat") && rule.contains("tcp"))?;
+        if !rule.contains("dnat") || !rule.contains("tcp") {
+            return None;
+        }
+
+        let (_, rest) = rule.split_once("dport")?;
         // A list is `dport { 80, 90-99 }` or `--dports 80,90:99`.
         let words = rest.trim_start_matches('s').split([' ', ',', '{']).filter(|word| !word.is_empty());
         let address = rule.split_whitespace().skip_while(|word| !["daddr", "-d"].contains(word)).nth(1);
