@@ -96,7 +96,7 @@ fn write_arguments(command: Command) -> Command {
 fn write(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let [path] = &flag_values(matches, "operands")[..] else {
         let usage = "Must provide exactly one positional argument to specify the config entry to write";
-        return Err(CommandError::Usage(usage.to_owned()));
+        return Err(CommandError::usage(usage));
     };
     let (id, mut json) = load(path)?;
     let mut client = environment.client(matches)?;
@@ -176,17 +176,16 @@ fn delete_arguments(command: Command) -> Command {
 }
 
 fn delete(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
-    let usage = |text: &str| Err(CommandError::Usage(text.to_owned()));
     let is_named = flag_value(matches, "kind").or_else(|| flag_value(matches, "name")).is_some();
     let id = match (flag_value(matches, "filename"), is_named) {
-        (Some(_), true) => return usage("filename can't be used with kind or name"),
-        (None, false) => return usage("Must specify the -kind or -filename parameter"),
+        (Some(_), true) => return Err(CommandError::usage("filename can't be used with kind or name")),
+        (None, false) => return Err(CommandError::usage("Must specify the -kind or -filename parameter")),
         (Some(path), false) => load(&path)?.0,
         (None, true) => EntryId::from_flags(matches)?,
     };
     match (is_on(matches, "cas"), modify_index(matches)) {
-        (true, 0) => return usage("Must specify a -modify-index greater than 0 with -cas"),
-        (false, 1..) => return usage("Cannot specify -modify-index without -cas"),
+        (true, 0) => return Err(CommandError::usage("Must specify a -modify-index greater than 0 with -cas")),
+        (false, 1..) => return Err(CommandError::usage("Cannot specify -modify-index without -cas")),
         _ => {}
     }
 

@@ -27,7 +27,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let (path, subject) = match (&service, is_on(matches, "node")) {
         (Some(id), false) => (format!("/v1/agent/drain/service/{}", client::escape(id)), format!("service {id:?}")),
         (None, true) => ("/v1/agent/drain/node".to_owned(), "the node".to_owned()),
-        _ => return Err(CommandError::Usage("Exactly one of -service or -node must be provided".to_owned())),
+        _ => return Err(CommandError::usage("Exactly one of -service or -node must be provided")),
     };
 
     let given = |name: &'static str| Some((name, matches.get_one::<String>(name)?.clone()));

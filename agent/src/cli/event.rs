@@ -20,16 +20,16 @@ pub(crate) fn arguments(command: Command) -> Command {
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let text = |name: &str| matches.get_one::<String>(name).filter(|text| !text.is_empty());
     let Some(name) = text("name") else {
-        return Err(CommandError::Usage("Event name must be specified".to_owned()));
+        return Err(CommandError::usage("Event name must be specified"));
     };
     if text("tag").is_some() && text("service").is_none() {
-        return Err(CommandError::Usage("Cannot provide tag filter without service filter.".to_owned()));
+        return Err(CommandError::usage("Cannot provide tag filter without service filter."));
     }
 
     let mut payload = matches.get_many::<String>("payload").into_iter().flatten();
     let body = payload.next().map(|payload| payload.clone().into_bytes()).unwrap_or_default();
     if payload.next().is_some() {
-        return Err(CommandError::Usage("Too many command line arguments.".to_owned()));
+        return Err(CommandError::usage("Too many command line arguments."));
     }
 
     let filters = ["node", "service", "tag"].into_iter();

@@ -27,7 +27,7 @@ pub(crate) fn arguments(command: Command) -> Command {
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let nodes: Vec<&String> = matches.get_many("node").into_iter().flatten().collect();
     let [node] = nodes[..] else {
-        return Err(CommandError::Usage("A single node name must be specified to force leave.".to_owned()));
+        return Err(CommandError::usage("A single node name must be specified to force leave."));
     };
 
     let flags = ["prune", "wan"].into_iter().filter(|name| matches.get_one::<bool>(name) == Some(&true));

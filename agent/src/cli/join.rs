@@ -22,7 +22,7 @@ pub(crate) fn arguments(command: Command) -> Command {
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let addresses: Vec<&String> = matches.get_many("addresses").into_iter().flatten().collect();
     if addresses.is_empty() {
-        return Err(CommandError::Usage("At least one address to join must be specified.".to_owned()));
+        return Err(CommandError::usage("At least one address to join must be specified."));
     }
     let wan = matches.get_one::<bool>("wan") == Some(&true);
     let query: &client::Query = if wan { &[("wan", "1".to_owned())] } else { &[] };

@@ -61,8 +61,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     if let Some(factor) = flag_value(matches, "relay-factor")
         && !factor.parse().is_ok_and(|factor: u8| factor <= 5)
     {
-        let text = "Error parsing relay factor: Relay factor must be in range: [0, 5]";
-        return Err(CommandError::Usage(text.to_owned()));
+        return Err(CommandError::usage("Error parsing relay factor: Relay factor must be in range: [0, 5]"));
     }
 
     let (heading, result) = match (&lists[..], &changes[..], is_on(matches, "rotate")) {
@@ -82,11 +81,9 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             ((*heading).to_owned(), changed.map(|()| (String::new(), String::new())))
         }
         ([], [], false) => {
-            return Err(CommandError::Usage(
-                "Give -list, -list-primary, -rotate, -install, -use or -remove".to_owned(),
-            ));
+            return Err(CommandError::usage("Give -list, -list-primary, -rotate, -install, -use or -remove"));
         }
-        _ => return Err(CommandError::Usage("Only a single action is allowed".to_owned())),
+        _ => return Err(CommandError::usage("Only a single action is allowed")),
     };
 
     Ok(match result {
@@ -104,12 +101,9 @@ fn rotate(client: &Client) -> Result<Output, CommandError> {
     const UNFINISHED: &str =
         "The rotation is not finished, so an old key may still work. Remove the cause, and repeat it";
     let key = keygen::generate()?;
-    let install = || {
-        // Earlier attempts may have filled the keyring.
-        remove_unused(client)?;
-        change(client, Method::POST, &key)
-    };
-    install().map_err(CommandError::context(UNFINISHED))?;
+    // Earlier attempts may have filled the keyring.
+    remove_unused(client).map_err(CommandError::context(UNFINISHED))?;
+    change(client, Method::POST, &key).map_err(CommandError::context(UNFINISHED))?;
 
     let unfinished = |cause: String| CommandError::Refused(format!("{UNFINISHED}: {cause}"));
     let Lacking { pending, absent } =

@@ -6,7 +6,7 @@ use super::client::{Client, ClientError};
 use super::os::process::describe_exit;
 use super::terminal;
 use super::verb::{CommandError, Environment, Output};
-use crate::cli::args::text;
+use crate::cli::args::{flag_value, is_on, text};
 use clap::{Arg, ArgMatches, Command, value_parser};
 use lictor_base::time::parse_duration;
 use lictor_client::lock::{Lock, LockError, Session, Slots, clean_prefix};
@@ -71,30 +71,27 @@ struct Settings {
 
 impl Settings {
     fn read(matches: &ArgMatches) -> Result<Self, CommandError> {
-        let on = |name: &str| matches.get_one::<bool>(name).copied();
-        let usage = |text: &str| CommandError::Usage(text.to_owned());
         let number = |name: &str| matches.get_one::<i64>(name).and_then(|number| u32::try_from(*number).ok());
         let limit = number("n").filter(|limit| *limit > 0);
-        let limit = limit.ok_or_else(|| usage("Lock holder limit must be positive"))?;
+        let limit = limit.ok_or_else(|| CommandError::usage("Lock holder limit must be positive"))?;
 
         let mut words = matches.get_many::<String>("words").into_iter().flatten().cloned();
         let prefix = clean_prefix(&words.next().unwrap_or_default());
         let words: Vec<String> = words.collect();
         if prefix.is_empty() || words.is_empty() {
-            return Err(usage("Key prefix and child command must be specified"));
+            return Err(CommandError::usage("Key prefix and child command must be specified"));
         }
 
         let retries = match number("monitor-retry") {
             Some(retries) => retries,
             None if matches.contains_id("monitor-retry") => {
-                return Err(usage("Number for 'monitor-retry' must be >= 0"));
+                return Err(CommandError::usage("Number for 'monitor-retry' must be >= 0"));
             }
             None if limit == 1 => LOCK_RETRIES,
             None => SEMAPHORE_RETRIES,
         };
-        let name = matches.get_one::<String>("name").filter(|name| !name.is_empty()).cloned();
         // Others can read the session, and the program's arguments may be secret.
-        let name = name.unwrap_or_else(|| format!("Consul lock at '{prefix}'"));
+        let name = flag_value(matches, "name").unwrap_or_else(|| format!("Consul lock at '{prefix}'"));
         let timeout = ["timeout", "try"].into_iter().find_map(|name| matches.get_one::<Duration>(name)).copied();
 
         Ok(Self {
@@ -103,10 +100,10 @@ impl Settings {
             name,
             retries,
             timeout: timeout.filter(|timeout| !timeout.is_zero()),
-            program: Program { words, shell: on("shell") != Some(false), in_agent: false },
-            input: if on("pass-stdin") == Some(true) { Input::Inherit } else { Input::Null },
-            child_exit_code: on("child-exit-code") == Some(true),
-            verbose: on("verbose") == Some(true),
+            program: Program { words, shell: matches.get_one::<bool>("shell") != Some(&false), in_agent: false },
+            input: if is_on(matches, "pass-stdin") { Input::Inherit } else { Input::Null },
+            child_exit_code: is_on(matches, "child-exit-code"),
+            verbose: is_on(matches, "verbose"),
         })
     }
 

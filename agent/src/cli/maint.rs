@@ -4,7 +4,7 @@ use super::client;
 use super::format::{self, Format};
 use super::table::printable;
 use super::verb::{CommandError, Environment, Output};
-use crate::cli::args::{selector, text};
+use crate::cli::args::{is_on, selector, text};
 use clap::{ArgMatches, Command};
 use client::Client;
 use lictor_base::nearest::nearest;
@@ -30,19 +30,17 @@ pub(crate) fn arguments(command: Command) -> Command {
 }
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
-    let on = |name: &str| matches.get_one::<bool>(name) == Some(&true);
     let text = |name: &str| matches.get_one::<String>(name).map(String::as_str).filter(|text| !text.is_empty());
-    let usage = |problem: &str| Err(CommandError::Usage(problem.to_owned()));
-    let enable = on("enable");
-    let disable = on("disable");
+    let enable = is_on(matches, "enable");
+    let disable = is_on(matches, "disable");
     if enable && disable {
-        return usage("Only one of -enable or -disable may be provided");
+        return Err(CommandError::usage("Only one of -enable or -disable may be provided"));
     }
     if !enable && text("reason").is_some() {
-        return usage("Reason may only be provided with -enable");
+        return Err(CommandError::usage("Reason may only be provided with -enable"));
     }
     if !enable && !disable && text("service").is_some() {
-        return usage("Service requires either -enable or -disable");
+        return Err(CommandError::usage("Service requires either -enable or -disable"));
     }
 
     let format = Format::read(matches)?;

@@ -51,12 +51,10 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let (from, to) = match nodes[..] {
         [from] => (from, None),
         [from, to] => (from, Some(to)),
-        _ => return Err(CommandError::Usage("One or two node names must be specified".to_owned())),
+        _ => return Err(CommandError::usage("One or two node names must be specified")),
     };
     if wan && nodes.iter().any(|node| !node.contains('.')) {
-        return Err(CommandError::Usage(
-            "Node names must be specified as <node name>.<datacenter> with -wan".to_owned(),
-        ));
+        return Err(CommandError::usage("Node names must be specified as <node name>.<datacenter> with -wan"));
     }
 
     let client = environment.client(matches)?;

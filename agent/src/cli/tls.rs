@@ -52,7 +52,7 @@ pub(crate) fn ca(matches: &ArgMatches, _: &Environment) -> Result<Output, Comman
     };
     let limited = is_on(matches, "name-constraint");
     if !limited && !more.is_empty() {
-        return Err(CommandError::Usage("-additional-name-constraint requires -name-constraint".to_owned()));
+        return Err(CommandError::usage("-additional-name-constraint requires -name-constraint"));
     }
 
     let new = CaOptions {
@@ -96,13 +96,13 @@ pub(crate) fn cert_arguments(command: Command) -> Command {
 pub(crate) fn cert(matches: &ArgMatches, _: &Environment) -> Result<Output, CommandError> {
     let kinds: Vec<&str> = ["server", "client", "cli"].into_iter().filter(|kind| is_on(matches, kind)).collect();
     let [kind] = kinds[..] else {
-        return Err(CommandError::Usage("Please provide either -server, -client, or -cli".to_owned()));
+        return Err(CommandError::usage("Please provide either -server, -client, or -cli"));
     };
     let domain = flag_value(matches, "domain").unwrap_or_default();
     let datacenter = flag_value(matches, "dc").unwrap_or_default();
     let node = flag_value(matches, "node");
     if node.is_some() && kind != "server" {
-        return Err(CommandError::Usage("-node requires -server".to_owned()));
+        return Err(CommandError::usage("-node requires -server"));
     }
 
     let name = format!("{kind}.{datacenter}.{}", domain.trim_end_matches('.'));

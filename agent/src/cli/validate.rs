@@ -40,7 +40,7 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
 
     let paths: Vec<PathBuf> = matches.get_many("paths").into_iter().flatten().cloned().collect();
     if paths.is_empty() {
-        return Err(CommandError::Usage("Must specify at least one config file or directory".to_owned()));
+        return Err(CommandError::usage("Must specify at least one config file or directory"));
     }
     let format = match matches.get_one::<String>("config-format").map(|name| (name, Format::named(name))) {
         Some((name, None)) => {

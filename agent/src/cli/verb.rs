@@ -86,6 +86,10 @@ pub(crate) enum CommandError {
 }
 
 impl CommandError {
+    pub(crate) fn usage(problem: impl std::fmt::Display) -> Self {
+        Self::Usage(problem.to_string())
+    }
+
     pub(crate) fn refused(error: impl std::fmt::Display) -> Self {
         Self::Refused(error.to_string())
     }

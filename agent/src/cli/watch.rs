@@ -79,17 +79,17 @@ impl WatchQuery {
 
     pub(super) fn read(matches: &ArgMatches) -> Result<Self, CommandError> {
         let text = |name: &str| matches.get_one::<String>(name).filter(|text| !text.is_empty()).cloned();
-        let usage = |text: &str| CommandError::Usage(text.to_owned());
-        let kind = text("type").ok_or_else(|| usage("Watch type must be specified"))?;
+        let kind = text("type").ok_or_else(|| CommandError::usage("Watch type must be specified"))?;
 
         let mut query = Vec::new();
         let (flags, path, form): (&[&str], String, PayloadForm) = match kind.as_str() {
             "key" => {
-                let key = text("key").ok_or_else(|| usage("Must specify a single key to watch"))?;
+                let key = text("key").ok_or_else(|| CommandError::usage("Must specify a single key to watch"))?;
                 (&["key"], format!("/v1/kv/{}", escape(key.strip_prefix('/').unwrap_or(&key))), PayloadForm::Key)
             }
             "keyprefix" => {
-                let prefix = text("prefix").ok_or_else(|| usage("Must specify a single prefix to watch"))?;
+                let prefix =
+                    text("prefix").ok_or_else(|| CommandError::usage("Must specify a single prefix to watch"))?;
                 query.push(("recurse", String::new()));
                 (
                     &["prefix"],
@@ -100,7 +100,8 @@ impl WatchQuery {
             "services" => (&["filter"], "/v1/catalog/services".to_owned(), PayloadForm::Whole),
             "nodes" => (&["filter"], "/v1/catalog/nodes".to_owned(), PayloadForm::Whole),
             "service" => {
-                let service = text("service").ok_or_else(|| usage("Must specify a single service to watch"))?;
+                let service =
+                    text("service").ok_or_else(|| CommandError::usage("Must specify a single service to watch"))?;
                 query.extend(matches.get_many("tag").into_iter().flatten().cloned().map(|tag| ("tag", tag)));
                 if matches.get_one::<bool>("passingonly") == Some(&true) {
                     query.push(("passing", "1".to_owned()));
@@ -109,8 +110,8 @@ impl WatchQuery {
                 (flags, format!("/v1/health/service/{}", escape(&service)), PayloadForm::Whole)
             }
             "checks" => match (text("service"), text("state")) {
-                (Some(_), Some(_)) => return Err(usage("Cannot specify service and state")),
-                (None, _) if matches.contains_id("service") => return Err(usage("-service is empty")),
+                (Some(_), Some(_)) => return Err(CommandError::usage("Cannot specify service and state")),
+                (None, _) if matches.contains_id("service") => return Err(CommandError::usage("-service is empty")),
                 (Some(service), None) => {
                     (&["service", "filter"], format!("/v1/health/checks/{}", escape(&service)), PayloadForm::Whole)
                 }
@@ -125,7 +126,8 @@ impl WatchQuery {
             }
             "connect_roots" => (&[], "/v1/agent/connect/ca/roots".to_owned(), PayloadForm::Whole),
             "connect_leaf" => {
-                let service = text("service").ok_or_else(|| usage("Must specify a single service to watch"))?;
+                let service =
+                    text("service").ok_or_else(|| CommandError::usage("Must specify a single service to watch"))?;
                 (&["service"], format!("/v1/agent/connect/ca/leaf/{}", escape(&service)), PayloadForm::Whole)
             }
             other => return Err(CommandError::Usage(format!("Unsupported watch type: {other}"))),

@@ -68,11 +68,7 @@ impl HttpSettings {
     /// Leaves the request with one host and a normalized path, so that intentions see what the service will.
     pub(super) fn normalize(self, head: &mut request::Parts) -> Result<(), Rejection> {
         let invalid = |reason: &str| Rejection::new(StatusCode::BAD_REQUEST, reason);
-        let size = || {
-            let target = head.uri.path_and_query().map_or(0, |target| target.as_str().len());
-            head.headers.iter().fold(target, |size, (name, value)| size + name.as_str().len() + value.len()) as u64
-        };
-        if self.headers_max_kb.is_some_and(|max| size().div_ceil(1024) > max) {
+        if self.headers_max_kb.is_some_and(|max| head_size(head).div_ceil(1024) > max) {
             return Err(Rejection::new(
                 StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
                 "the headers exceed MaxRequestHeadersKB",
@@ -131,6 +127,11 @@ impl HttpSettings {
         }
         Ok(())
     }
+}
+
+fn head_size(head: &request::Parts) -> u64 {
+    let target = head.uri.path_and_query().map_or(0, |target| target.as_str().len());
+    head.headers.iter().fold(target, |size, (name, value)| size + name.as_str().len() + value.len()) as u64
 }
 
 #[derive(Clone)]

@@ -195,10 +195,11 @@ impl Endpoint {
         let is_drain =
             earlier.is_some_and(|earlier| earlier.is_drain) || own().any(|upstream| upstream.drains(&self.address));
         // A failover target has the same local port. With HTTP, so do the routes to other services.
-        let is_alternative = |other: &UpstreamSpec| {
-            other.listen == spec.listen && (spec.protocol == Protocol::Tcp || other.service == spec.service)
-        };
-        let has_successor = related().any(|upstream| is_alternative(&upstream.spec) && upstream.has_healthy());
+        let has_successor = related().any(|other| {
+            other.spec.listen == spec.listen
+                && (spec.protocol == Protocol::Tcp || other.spec.service == spec.service)
+                && other.has_healthy()
+        });
         if !is_drain && !has_successor {
             return false;
         }

@@ -20,21 +20,20 @@ pub(crate) fn arguments(command: Command) -> Command {
 }
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
-    let usage = |text: &str| CommandError::Usage(text.to_owned());
     let (kind, secret) = match super::flag_values(matches, "words").as_slice() {
-        [] => return Err(usage("Error! Missing TYPE and TOKEN arguments")),
-        [_] => return Err(usage("Error! Missing TOKEN argument")),
+        [] => return Err(CommandError::usage("Error! Missing TYPE and TOKEN arguments")),
+        [_] => return Err(CommandError::usage("Error! Missing TOKEN argument")),
         [kind, secret] => (kind.clone(), secret.clone()),
-        more => return Err(usage(&format!("Error! Too many arguments: expected 2, got {}", more.len()))),
+        more => return Err(CommandError::Usage(format!("Error! Too many arguments: expected 2, got {}", more.len()))),
     };
 
     // The API and the configuration have another name for it.
     let path = if kind == "recovery" { "agent_recovery" } else { &kind };
     if path == "monitor" {
-        return Err(usage("Set acl.tokens.monitor in the configuration, and run `lictor reload`"));
+        return Err(CommandError::usage("Set acl.tokens.monitor in the configuration, and run `lictor reload`"));
     }
     if !KINDS.contains(&path) {
-        return Err(usage("Unknown token type"));
+        return Err(CommandError::usage("Unknown token type"));
     }
 
     let client = environment.client(matches)?;

@@ -68,7 +68,7 @@ fn config(matches: &ArgMatches, old: &AuthMethod) -> Result<Option<Value>, Comma
         };
     };
     if KUBERNETES_FLAGS.iter().any(|(flag, _)| flag_value(matches, flag).is_some()) {
-        return Err(CommandError::Usage("Cannot use command line arguments with '-config' flags".to_owned()));
+        return Err(CommandError::usage("Cannot use command line arguments with '-config' flags"));
     }
     let text = data::text_given(&word)
         .map_err(|error| CommandError::Usage(format!("Error loading configuration: {error}")))?;
@@ -119,7 +119,7 @@ pub(crate) fn read(matches: &ArgMatches, environment: &Environment) -> Result<Ou
 }
 
 fn unnamed() -> CommandError {
-    CommandError::Usage("Must specify the -name parameter".to_owned())
+    CommandError::usage("Must specify the -name parameter")
 }
 
 pub(crate) fn update_arguments(command: Command) -> Command {

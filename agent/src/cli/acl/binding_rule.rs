@@ -47,7 +47,7 @@ fn by_id(client: &Client, matches: &ArgMatches) -> Result<String, CommandError> 
 }
 
 fn id(matches: &ArgMatches) -> Result<String, CommandError> {
-    flag_value(matches, "id").ok_or_else(|| CommandError::Usage("Must specify the -id parameter.".to_owned()))
+    flag_value(matches, "id").ok_or_else(|| CommandError::usage("Must specify the -id parameter."))
 }
 
 fn id_flag() -> Arg {

@@ -67,27 +67,31 @@ pub(super) fn read(matches: &ArgMatches, prefix: &str) -> Result<Grants, Command
         let ids = all(ids).into_iter().map(|id| Link { id, ..Link::default() });
         ids.chain(all(names).into_iter().map(|name| Link { name, ..Link::default() })).collect()
     };
-    let malformed =
-        |flag: &str, text: &str| CommandError::Usage(format!("Malformed -{prefix}{flag} argument: {text:?}"));
-    let service = |text: String| match text.split(':').collect::<Vec<_>>()[..] {
-        [name] => Ok(ServiceIdentity { service_name: name.to_owned(), datacenters: Vec::new() }),
-        [name, datacenters] => Ok(ServiceIdentity {
-            service_name: name.to_owned(),
-            datacenters: datacenters.split(',').map(str::to_owned).collect(),
-        }),
-        _ => Err(malformed("service-identity", &text)),
-    };
-    let node = |text: String| match text.split_once(':') {
-        Some((name, datacenter)) => Ok(NodeIdentity { node_name: name.to_owned(), datacenter: datacenter.to_owned() }),
-        None => Err(malformed("node-identity", &text)),
-    };
+
     Ok(Grants {
         policies: links("policy-id", "policy-name"),
         roles: links("role-id", "role-name"),
-        service_identities: all("service-identity").into_iter().map(service).collect::<Result<_, _>>()?,
-        node_identities: all("node-identity").into_iter().map(node).collect::<Result<_, _>>()?,
+        service_identities: identities(matches, &format!("{prefix}service-identity"), service_identity)?,
+        node_identities: identities(matches, &format!("{prefix}node-identity"), node_identity)?,
         templated_policies: templated(matches, prefix)?,
     })
+}
+
+fn identities<T>(matches: &ArgMatches, flag: &str, parse: fn(&str) -> Option<T>) -> Result<Vec<T>, CommandError> {
+    let malformed = |text: &str| CommandError::Usage(format!("Malformed -{flag} argument: {text:?}"));
+    flag_values(matches, flag).iter().map(|text| parse(text).ok_or_else(|| malformed(text))).collect()
+}
+
+fn service_identity(text: &str) -> Option<ServiceIdentity> {
+    let mut parts = text.split(':');
+    let service_name = parts.next()?.to_owned();
+    let datacenters = parts.next().into_iter().flat_map(|list| list.split(',')).map(str::to_owned).collect();
+    parts.next().is_none().then_some(ServiceIdentity { service_name, datacenters })
+}
+
+fn node_identity(text: &str) -> Option<NodeIdentity> {
+    let (name, datacenter) = text.split_once(':')?;
+    Some(NodeIdentity { node_name: name.to_owned(), datacenter: datacenter.to_owned() })
 }
 
 /// The templates that a flag names, filled in by `-var`.

@@ -111,25 +111,27 @@ fn format_datacenters(datacenters: &[String]) -> String {
 impl Grants {
     fn text(&self, indent: &str) -> String {
         let link = |link: &Link| format!("{} - {}", link.id, link.name);
-        let service = |of: &ServiceIdentity| {
-            format!("{} (Datacenters: {})", of.service_name, format_datacenters(&of.datacenters))
-        };
-        let node = |of: &NodeIdentity| format!("{} (Datacenter: {})", of.node_name, table::printable(&of.datacenter));
-        let template = |of: &TemplatedPolicy| {
-            let name = of
-                .template_variables
-                .as_ref()
-                .map(|variables| format!("\n{indent}      Name: {}", table::printable(&variables.name)));
+        let services = self.service_identities.iter().map(|ServiceIdentity { service_name, datacenters }| {
+            format!("{service_name} (Datacenters: {})", format_datacenters(datacenters))
+        });
+        let nodes = self.node_identities.iter().map(|NodeIdentity { node_name, datacenter }| {
+            format!("{node_name} (Datacenter: {})", table::printable(datacenter))
+        });
+        let templates = self.templated_policies.iter().map(|policy| {
+            let variables = policy.template_variables.as_ref();
+            let name =
+                variables.map(|variables| format!("\n{indent}      Name: {}", table::printable(&variables.name)));
             let name = name.unwrap_or_default();
-            let datacenters = format_datacenters(&of.datacenters);
-            format!("{}{name}\n{indent}      Datacenters: {datacenters}", of.template_name)
-        };
+            let datacenters = format_datacenters(&policy.datacenters);
+            format!("{}{name}\n{indent}      Datacenters: {datacenters}", policy.template_name)
+        });
+
         let parts: [(&str, Vec<String>); 5] = [
             ("Policies", self.policies.iter().map(link).collect()),
             ("Roles", self.roles.iter().map(link).collect()),
-            ("Service Identities", self.service_identities.iter().map(service).collect()),
-            ("Node Identities", self.node_identities.iter().map(node).collect()),
-            ("Templated Policies", self.templated_policies.iter().map(template).collect()),
+            ("Service Identities", services.collect()),
+            ("Node Identities", nodes.collect()),
+            ("Templated Policies", templates.collect()),
         ];
 
         let parts = parts.into_iter().filter(|(_, items)| !items.is_empty());

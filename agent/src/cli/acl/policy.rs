@@ -66,7 +66,7 @@ enum Selector {
 impl Selector {
     fn read(matches: &ArgMatches) -> Result<Self, CommandError> {
         let selector = flag_value(matches, "id").map(Self::Id).or_else(|| flag_value(matches, "name").map(Self::Name));
-        selector.ok_or_else(|| CommandError::Usage("Must specify either the -id or -name parameters".to_owned()))
+        selector.ok_or_else(|| CommandError::usage("Must specify either the -id or -name parameters"))
     }
 
     fn path(&self, client: &Client) -> Result<String, CommandError> {

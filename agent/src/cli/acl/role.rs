@@ -31,7 +31,7 @@ pub(crate) fn create(matches: &ArgMatches, environment: &Environment) -> Result<
     if role.grants.is_empty() {
         let text = "Cannot create a role without specifying -policy-name, -policy-id, -service-identity, \
                     -node-identity, -templated-policy-file or -templated-policy at least once";
-        return Err(CommandError::Usage(text.to_owned()));
+        return Err(CommandError::usage(text));
     }
     let client = environment.client(matches)?;
     grants::complete(&client, &mut role.grants)?;
@@ -49,7 +49,7 @@ pub(crate) fn read(matches: &ArgMatches, environment: &Environment) -> Result<Ou
         (Some(start), _) => ("ID", start.clone(), format!("{ROLE}/{}", by_id(&environment.client(matches)?, &start)?)),
         (None, Some(name)) => ("name", name.clone(), format!("{ROLE}/name/{}", escape(&name))),
         (None, None) => {
-            return Err(CommandError::Usage("Must specify either the -id or -name parameters".to_owned()));
+            return Err(CommandError::usage("Must specify either the -id or -name parameters"));
         }
     };
     let found: Option<Role> = environment
@@ -74,7 +74,7 @@ pub(crate) fn update_arguments(command: Command) -> Command {
 pub(crate) fn update(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let show = Printer::read(matches)?;
     let start = flag_value(matches, "id")
-        .ok_or_else(|| CommandError::Usage("Cannot update a role without specifying the -id parameter".to_owned()))?;
+        .ok_or_else(|| CommandError::usage("Cannot update a role without specifying the -id parameter"))?;
     let client = environment.client(matches)?;
     let id = by_id(&client, &start)?;
     let path = format!("{ROLE}/{id}");
@@ -104,7 +104,7 @@ pub(crate) fn delete(matches: &ArgMatches, environment: &Environment) -> Result<
     let id = flag_value(matches, "id");
     let name = flag_value(matches, "name");
     if id.is_none() && name.is_none() {
-        return Err(CommandError::Usage("Must specify the -id or -name parameters".to_owned()));
+        return Err(CommandError::usage("Must specify the -id or -name parameters"));
     }
     let client = environment.client(matches)?;
     let id = match (id, name) {

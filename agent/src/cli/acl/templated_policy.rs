@@ -52,8 +52,7 @@ pub(crate) fn read_arguments(command: Command) -> Command {
 
 pub(crate) fn read(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let show = Printer::read(matches)?;
-    let name = flag_value(matches, "name")
-        .ok_or_else(|| CommandError::Usage("Must specify the -name parameter".to_owned()))?;
+    let name = flag_value(matches, "name").ok_or_else(|| CommandError::usage("Must specify the -name parameter"))?;
     let found: Template = environment
         .client(matches)?
         .get(&format!("/v1/acl/templated-policy/name/{}", escape(&name)), &[])
@@ -84,7 +83,7 @@ pub(crate) fn preview(matches: &ArgMatches, environment: &Environment) -> Result
         } else {
             "Can only preview a single templated policy at a time."
         };
-        return Err(CommandError::Usage(text.to_owned()));
+        return Err(CommandError::usage(text));
     };
     let path = format!("/v1/acl/templated-policy/preview/{}", escape(&template.template_name));
     let body = json!({ "Name": template.template_variables.as_ref().map_or("", |variables| &variables.name) });

@@ -16,7 +16,7 @@ enum FileError {
 
 /// The templates in a file, or in standard input (`-`).
 pub(super) fn in_file(path: &str) -> Result<Vec<TemplatedPolicy>, CommandError> {
-    let text = data::text_in_file(path).map_err(|error| CommandError::Usage(error.to_string()))?;
+    let text = data::text_in_file(path).map_err(CommandError::usage)?;
     read(&text).map_err(|problem| CommandError::Usage(format!("{path}: {problem}")))
 }
 

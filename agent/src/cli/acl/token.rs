@@ -30,7 +30,7 @@ fn accessor(matches: &ArgMatches) -> Option<(String, &'static str)> {
 
 /// As [`accessor`], where there must be one.
 fn required(matches: &ArgMatches, missing: &str) -> Result<(String, &'static str), CommandError> {
-    accessor(matches).ok_or_else(|| CommandError::Usage(missing.to_owned()))
+    accessor(matches).ok_or_else(|| CommandError::usage(missing))
 }
 
 fn by_id(client: &Client, start: &str) -> Result<String, CommandError> {
@@ -65,7 +65,7 @@ pub(crate) fn create(matches: &ArgMatches, environment: &Environment) -> Result<
     if token.grants.is_empty() {
         let text = "Cannot create a token without specifying -policy-name, -policy-id, -role-name, -role-id, \
                     -service-identity, -node-identity, -templated-policy, or -templated-policy-file at least once";
-        return Err(CommandError::Usage(text.to_owned()));
+        return Err(CommandError::usage(text));
     }
 
     let client = environment.client(matches)?;
@@ -110,7 +110,7 @@ pub(crate) fn read(matches: &ArgMatches, environment: &Environment) -> Result<Ou
     if is_on(matches, "self") {
         if is_on(matches, "expanded") {
             let text = "Cannot use both -expanded and -self. Instead, use -expanded and -accessor-id=<accessor id>.";
-            return Err(CommandError::Usage(text.to_owned()));
+            return Err(CommandError::usage(text));
         }
         let own: Token = environment
             .client(matches)?

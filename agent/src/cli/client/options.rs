@@ -82,24 +82,11 @@ impl Options {
         stale: bool,
         env: &dyn Fn(&str) -> Option<String>,
     ) -> Result<Self, ClientError> {
-        let variable = |name: &str| {
-            [format!("LICTOR_{name}"), format!("CONSUL_{name}")]
-                .iter()
-                .find_map(|name| env(name).filter(|value| !value.is_empty()))
-        };
         let flag_or_variable =
-            |flag: &str, name: &str| given(flag).filter(|text| !text.is_empty()).or_else(|| variable(name));
+            |flag: &str, name: &str| given(flag).filter(|text| !text.is_empty()).or_else(|| variable(env, name));
         let mut warnings = Vec::new();
-        let mut boolean = |name: &str| {
-            let word = variable(name)?;
-            let value = parse_bool(&word);
-            if value.is_none() {
-                warnings.push(format!("CONSUL_{name}={word} is ignored: write true or false"));
-            }
-            value
-        };
-        let tls = boolean("HTTP_SSL").unwrap_or(false);
-        let verify = boolean("HTTP_SSL_VERIFY").unwrap_or(true);
+        let tls = boolean(env, "HTTP_SSL", &mut warnings).unwrap_or(false);
+        let verify = boolean(env, "HTTP_SSL_VERIFY", &mut warnings).unwrap_or(true);
 
         let mut options = Self { verify, warnings, ..Self::default() };
         let address = flag_or_variable("http-addr", "HTTP_ADDR").unwrap_or_else(|| "127.0.0.1:8500".to_owned());
@@ -118,7 +105,7 @@ impl Options {
                 options.warnings.push(format!("the token file {path} is ignored, since it is empty"));
             }
         }
-        options.user = variable("HTTP_AUTH").map(|text| match text.split_once(':') {
+        options.user = variable(env, "HTTP_AUTH").map(|text| match text.split_once(':') {
             Some((user, password)) => (user.to_owned(), password.to_owned().into()),
             None => (text, Secret::default()),
         });
@@ -284,6 +271,19 @@ pub(crate) fn read_token(option: &'static str, path: &Path) -> Result<String, Cl
     let token = read_text(path).map_err(|error| unreadable(option, path, &error))?.trim().to_owned();
     let problem = format!("{} must hold only the token, on one line", path.display());
     (!token.contains(['\r', '\n', '\0'])).then_some(token).ok_or(ClientError::Option { option, problem })
+}
+
+fn variable(env: &dyn Fn(&str) -> Option<String>, name: &str) -> Option<String> {
+    ["LICTOR", "CONSUL"].iter().find_map(|prefix| env(&format!("{prefix}_{name}")).filter(|value| !value.is_empty()))
+}
+
+fn boolean(env: &dyn Fn(&str) -> Option<String>, name: &str, warnings: &mut Vec<String>) -> Option<bool> {
+    let word = variable(env, name)?;
+    let value = parse_bool(&word);
+    if value.is_none() {
+        warnings.push(format!("CONSUL_{name}={word} is ignored: write true or false"));
+    }
+    value
 }
 
 fn read_file(option: &'static str, path: &Path) -> Result<Vec<u8>, ClientError> {

@@ -44,7 +44,7 @@ fn set_arguments(command: Command) -> Command {
 
 fn set(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let path = flag_value(matches, "config-file");
-    let path = path.ok_or_else(|| CommandError::Usage("The -config-file flag is required".to_owned()))?;
+    let path = path.ok_or_else(|| CommandError::usage("The -config-file flag is required"))?;
     let content = lictor_base::input::read_file(&path)
         .map_err(|error| CommandError::Usage(format!("Error reading config file: open {path}: {}", cause(&error))))?;
     let mut config: Map<String, Value> = serde_json::from_slice(&content)

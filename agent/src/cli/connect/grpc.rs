@@ -49,7 +49,7 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     if own.is_some() && !url.contains("://") {
         url.insert_str(0, "https://");
     }
-    let server = server(&url, authorities, &options).map_err(|error| CommandError::Usage(error.to_string()))?;
+    let server = server(&url, authorities, &options).map_err(CommandError::usage)?;
 
     let mut node = json!({"id": "grpc-client"});
     if !options.token().is_empty() {

@@ -59,7 +59,7 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let sidecar_for = given("sidecar-for", "CONNECT_SIDECAR_FOR");
     let is_registered = proxy_id.is_some() || sidecar_for.is_some();
     if is_on(matches, "register") && (is_registered || flag_value(matches, "listen").is_none()) {
-        return Err(CommandError::Usage("-register may only be specified with -service and -listen".to_owned()));
+        return Err(CommandError::usage("-register may only be specified with -service and -listen"));
     }
 
     let client = environment.client(matches)?;
@@ -88,8 +88,8 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
 
 /// The proxy of `-service`, and what is registered for it.
 fn described(matches: &ArgMatches) -> Result<(MeshProxy, Option<Definition>), CommandError> {
-    let usage = |text: &str| CommandError::Usage(text.to_owned());
-    let service = flag_value(matches, "service").ok_or_else(|| usage("give -sidecar-for, -proxy-id or -service"))?;
+    let service = flag_value(matches, "service")
+        .ok_or_else(|| CommandError::usage("give -sidecar-for, -proxy-id or -service"))?;
     let upstreams = flag_values(matches, "upstream").iter().map(|text| upstream(text)).collect::<Result<_, _>>()?;
     let name = format!("{service}-proxy");
     let mut proxy = Proxy { upstreams, ..Proxy::default() };
@@ -106,8 +106,10 @@ fn described(matches: &ArgMatches) -> Result<(MeshProxy, Option<Definition>), Co
             address = if ip.is_unspecified() { String::new() } else { ip.to_string() };
             port = listen_port;
         }
-        (Some(_), None) => return Err(usage("-listen needs -service-addr, where the service is")),
-        (None, _) if proxy.upstreams.is_empty() => return Err(usage("Nothing to do: give -upstream or -listen")),
+        (Some(_), None) => return Err(CommandError::usage("-listen needs -service-addr, where the service is")),
+        (None, _) if proxy.upstreams.is_empty() => {
+            return Err(CommandError::usage("Nothing to do: give -upstream or -listen"));
+        }
         (None, _) => {}
     }
 
@@ -127,7 +129,7 @@ fn described(matches: &ArgMatches) -> Result<(MeshProxy, Option<Definition>), Co
         checks: vec!["none".to_owned()],
         ..ServiceOptions::default()
     };
-    let definition = Definition::new(fields, &options, "").map_err(|error| CommandError::Usage(error.to_string()))?;
+    let definition = Definition::new(fields, &options, "").map_err(CommandError::usage)?;
     Ok((MeshProxy::Registered(id), Some(definition)))
 }
 

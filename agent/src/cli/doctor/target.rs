@@ -61,8 +61,8 @@ impl Target {
     /// Whether the agent of this configuration listens at its address.
     pub(super) fn has_config(&self, config: &Resolved) -> bool {
         let serves = |listener: &SocketAddr| {
-            let is_same_ip = |address: &SocketAddr| listener.ip().is_unspecified() || listener.ip() == address.ip();
-            self.addresses.iter().any(|address| address.port() == listener.port() && is_same_ip(address))
+            let mut at_port = self.addresses.iter().filter(|address| address.port() == listener.port());
+            at_port.any(|address| listener.ip().is_unspecified() || listener.ip() == address.ip())
         };
         let serves_http = |listener: &HttpAddr| match listener {
             HttpAddr::Tcp(listener) => serves(listener),

@@ -31,7 +31,7 @@ fn is_allowed(matches: &ArgMatches, environment: &Environment) -> Result<bool, C
         allowed: bool,
     }
     let [source, destination] = &flag_values(matches, "operands")[..] else {
-        return Err(CommandError::Usage("Error: command requires exactly two arguments: src and dst".to_owned()));
+        return Err(CommandError::usage("Error: command requires exactly two arguments: src and dst"));
     };
     let decision =
         environment.client(matches)?.get::<Decision>(&format!("{PATH}/check"), &pair_query(source, destination));
@@ -46,7 +46,7 @@ pub(super) fn get(matches: &ArgMatches, environment: &Environment) -> Result<Out
             pair_query(source, destination).into(),
             format!("source {source:?} and destination {destination:?}"),
         ),
-        _ => return Err(CommandError::Usage("command requires exactly 1 or 2 arguments".to_owned())),
+        _ => return Err(CommandError::usage("command requires exactly 1 or 2 arguments")),
     };
     let found = environment
         .client(matches)?
@@ -119,12 +119,11 @@ pub(super) fn match_arguments(command: Command) -> Command {
 }
 
 pub(super) fn matching(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
-    let usage = |text: &str| Err(CommandError::Usage(text.to_owned()));
     let [name] = &flag_values(matches, "operands")[..] else {
-        return usage("Error: command requires exactly one argument: src or dst");
+        return Err(CommandError::usage("Error: command requires exactly one argument: src or dst"));
     };
     let by = match (is_on(matches, "source"), is_on(matches, "destination")) {
-        (true, true) => return usage("Error: only one of -source or -destination may be specified"),
+        (true, true) => return Err(CommandError::usage("Error: only one of -source or -destination may be specified")),
         (true, false) => "source",
         (false, _) => "destination",
     };

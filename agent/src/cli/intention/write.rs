@@ -28,7 +28,7 @@ fn usage(problem: impl std::fmt::Display) -> CommandError {
 
 pub(super) fn create(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     if is_on(matches, "allow") && is_on(matches, "deny") {
-        return Err(CommandError::Usage("Only one of -allow or -deny may be specified.".to_owned()));
+        return Err(CommandError::usage("Only one of -allow or -deny may be specified."));
     }
     let bodies = match &flag_values(matches, "operands")[..] {
         [] if is_on(matches, "file") => return Err(usage("-file needs at least one file")),
@@ -122,7 +122,7 @@ pub(super) fn delete(matches: &ArgMatches, environment: &Environment) -> Result<
     let (path, query) = match &flag_values(matches, "operands")[..] {
         [id] => (id_path(id), Vec::new()),
         [source, destination] => (EXACT_PATH.to_owned(), pair_query(source, destination).into()),
-        _ => return Err(CommandError::Usage("command requires exactly 1 or 2 arguments".to_owned())),
+        _ => return Err(CommandError::usage("command requires exactly 1 or 2 arguments")),
     };
     let context = CommandError::context("Error deleting the intention");
     environment.client(matches)?.send_ok(Request::delete(&path).queries(query)).map_err(context)?;

@@ -25,7 +25,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let index = matches.get_one::<u64>("modify-index").copied().filter(|index| *index != 0);
     let [cas, recurse, by_prefix, all] = ["cas", "recurse", "by-prefix", "all"].map(|name| is_on(matches, name));
 
-    let usage = |text: &str| Err(CommandError::Usage(text.to_owned()));
+    let usage = |text: &str| Err(CommandError::usage(text));
     match (cas, recurse, index) {
         (_, false, _) if key.is_empty() => return usage("Error! Missing KEY argument"),
         (true, true, _) => return usage("Cannot specify both -cas and -recurse!"),

@@ -32,7 +32,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let words = super::positional_args(matches, 1)?;
     let key = words.first().map_or("", |key| key.strip_prefix('/').unwrap_or(key));
     if key.is_empty() && !on("keys") && !on("recurse") {
-        return Err(CommandError::Usage("Error! Missing KEY argument".to_owned()));
+        return Err(CommandError::usage("Error! Missing KEY argument"));
     }
     let json = Format::read(matches)? == Format::Json;
     let client = environment.client(matches)?;

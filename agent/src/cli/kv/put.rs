@@ -38,7 +38,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let words = super::positional_args(matches, 2)?;
     let key = words.first().map_or("", |key| key.strip_prefix('/').unwrap_or(key));
     if key.is_empty() {
-        return Err(CommandError::Usage("Error! Missing KEY argument".to_owned()));
+        return Err(CommandError::usage("Error! Missing KEY argument"));
     }
 
     let mut query = Vec::new();
@@ -47,17 +47,16 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let cas = on("cas").then(|| index.unwrap_or_default());
     query.extend(cas.map(|index| ("cas", index.to_string())));
     if cas.is_none() && index.is_some() {
-        return Err(CommandError::Usage("Cannot specify -modify-index without -cas!".to_owned()));
+        return Err(CommandError::usage("Cannot specify -modify-index without -cas!"));
     }
 
     let session = matches.get_one::<String>("session").filter(|id| !id.is_empty());
     if on("acquire") || on("release") {
         let Some(session) = session else {
-            let text = "Error! Missing -session (required with -acquire and -release)";
-            return Err(CommandError::Usage(text.to_owned()));
+            return Err(CommandError::usage("Error! Missing -session (required with -acquire and -release)"));
         };
         if on("acquire") && on("release") {
-            return Err(CommandError::Usage("Error! Cannot specify both -acquire and -release".to_owned()));
+            return Err(CommandError::usage("Error! Cannot specify both -acquire and -release"));
         }
         query.push((if on("acquire") { "acquire" } else { "release" }, session.clone()));
     }

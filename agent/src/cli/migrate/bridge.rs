@@ -50,7 +50,7 @@ fn start(matches: &ArgMatches, environment: &Environment) -> Result<Output, Comm
         flag_value(matches, "from-token-file").map(|path| client::read_token("-from-token-file", path.as_ref()));
     if let Some(token) = stored.transpose()?.or_else(|| flag_value(matches, "from-token")) {
         if token.is_empty() {
-            return Err(CommandError::Usage("The token of -from-token or -from-token-file is empty".to_owned()));
+            return Err(CommandError::usage("The token of -from-token or -from-token-file is empty"));
         }
         connection.token = token;
     }

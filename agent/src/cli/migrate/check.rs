@@ -64,7 +64,7 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let paths: Vec<PathBuf> = matches.get_many("paths").into_iter().flatten().cloned().collect();
     let consul = super::consul(matches, environment)?;
     if consul.is_none() && paths.is_empty() {
-        return Err(CommandError::Usage("Give -from ADDRESS, Consul's configuration files, or both".to_owned()));
+        return Err(CommandError::usage("Give -from ADDRESS, Consul's configuration files, or both"));
     }
     let mut findings = Findings::default();
     let mut fragments = flag_values(matches, "hcl");

@@ -147,8 +147,7 @@ struct Comparison {
 pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let format = Format::read(matches)?;
     let consul = super::consul(matches, environment)?;
-    let consul =
-        consul.ok_or_else(|| CommandError::Usage("Give the address of a Consul agent with -from".to_owned()))?;
+    let consul = consul.ok_or_else(|| CommandError::usage("Give the address of a Consul agent with -from"))?;
     let lictor = environment.client(matches)?;
     check_sides(&consul, &lictor)?;
 

@@ -87,7 +87,7 @@ pub(crate) fn set_config(matches: &ArgMatches, environment: &Environment) -> Res
     ];
     let given: Vec<_> = given.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect();
     if given.is_empty() {
-        return Err(CommandError::Usage("Nothing to set: name what is to change; see -help".to_owned()));
+        return Err(CommandError::usage("Nothing to set: name what is to change; see -help"));
     }
 
     let client = environment.client(matches)?;

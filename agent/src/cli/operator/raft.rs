@@ -34,9 +34,9 @@ pub(crate) fn remove_peer(matches: &ArgMatches, environment: &Environment) -> Re
     let given = |name: &'static str| matches.get_one::<String>(name).map(|value| (name, value.clone()));
     let (name, value) = match (given("id"), given("address")) {
         (Some(flag), None) | (None, Some(flag)) => flag,
-        (Some(_), Some(_)) => return Err(CommandError::Usage("cannot give both an address and id".to_owned())),
+        (Some(_), Some(_)) => return Err(CommandError::usage("cannot give both an address and id")),
         (None, None) => {
-            return Err(CommandError::Usage("an address or id is required for the peer to remove".to_owned()));
+            return Err(CommandError::usage("an address or id is required for the peer to remove"));
         }
     };
     environment

@@ -52,7 +52,7 @@ struct Sections {
 pub(crate) fn instances(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let on = |name: &str| matches.get_one::<bool>(name) == Some(&true);
     if on("billable") && on("connect") {
-        return Err(CommandError::Usage("Cannot specify both -billable and -connect flags".to_owned()));
+        return Err(CommandError::usage("Cannot specify both -billable and -connect flags"));
     }
     let sections = Sections { billable: !on("connect"), connect: !on("billable"), datacenters: on("all-datacenters") };
     let format = Format::read(matches)?;

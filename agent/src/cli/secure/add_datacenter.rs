@@ -34,7 +34,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let name = name(matches)?;
     let servers = addresses(matches)?;
     if servers.is_empty() || servers.iter().collect::<BTreeSet<_>>().len() < servers.len() {
-        return Err(CommandError::Usage("Give the address of each server once: -server=IP".to_owned()));
+        return Err(CommandError::usage("Give the address of each server once: -server=IP"));
     }
     let wan = wan_addresses(matches, servers.len())?;
 
@@ -106,7 +106,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
 fn name(matches: &ArgMatches) -> Result<String, CommandError> {
     let name = required(matches, "datacenter")?.to_lowercase();
     if !name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_')) {
-        return Err(CommandError::Usage("-datacenter can only contain letters, digits, - and _".to_owned()));
+        return Err(CommandError::usage("-datacenter can only contain letters, digits, - and _"));
     }
     Ok(name)
 }

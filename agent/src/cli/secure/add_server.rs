@@ -40,7 +40,7 @@ pub(crate) fn arguments(command: Command) -> Command {
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let [address] = &addresses(matches)?[..] else {
-        return Err(CommandError::Usage("Give the address of the new server: -server=IP".to_owned()));
+        return Err(CommandError::usage("Give the address of the new server: -server=IP"));
     };
     let wan = wan_addresses(matches, 1)?;
 
@@ -121,9 +121,9 @@ fn initial_token(folder: &Folder) -> Option<String> {
 pub(super) fn wan_addresses(matches: &ArgMatches, servers: usize) -> Result<Vec<IpAddr>, CommandError> {
     let parse = |word: &String| word.parse().ok().filter(|address: &IpAddr| !address.is_unspecified());
     let addresses: Option<Vec<_>> = flag_values(matches, "wan-address").iter().map(parse).collect();
-    addresses.filter(|addresses| addresses.is_empty() || addresses.len() == servers).ok_or_else(|| {
-        CommandError::Usage("-wan-address must be an IP address, given once for each -server".to_owned())
-    })
+    addresses
+        .filter(|addresses| addresses.is_empty() || addresses.len() == servers)
+        .ok_or_else(|| CommandError::usage("-wan-address must be an IP address, given once for each -server"))
 }
 
 /// The settings that the new server shares with the one in `model`.

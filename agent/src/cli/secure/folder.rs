@@ -112,9 +112,9 @@ impl Folder {
 
     pub(super) fn refuse_kubernetes(&self) -> Result<(), CommandError> {
         match self.cluster.secret {
-            Some(_) => Err(CommandError::Refused(
-                "these servers run on Kubernetes: change server.replicas of the chart".to_owned(),
-            )),
+            Some(_) => {
+                Err(CommandError::refused("these servers run on Kubernetes: change server.replicas of the chart"))
+            }
             None => Ok(()),
         }
     }

@@ -42,7 +42,7 @@ pub(crate) fn arguments(command: Command) -> Command {
 pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, CommandError> {
     let servers = addresses(matches)?;
     if servers.is_empty() {
-        return Err(CommandError::Usage("Give the address of each server: -server=IP".to_owned()));
+        return Err(CommandError::usage("Give the address of each server: -server=IP"));
     }
     let is_repeated = |server: &&Address| {
         matches!(server, Address::Name(_)) && servers.iter().filter(|other| other == server).count() > 1
@@ -54,11 +54,11 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
     let datacenter = required(matches, "datacenter")?;
     let domain = required(matches, "domain")?.trim_end_matches('.').to_owned();
     if domain.is_empty() {
-        return Err(CommandError::Usage("-domain must have a label, as in -domain=consul".to_owned()));
+        return Err(CommandError::usage("-domain must have a label, as in -domain=consul"));
     }
     let secret = flag_value(matches, "secret");
     if !secret.iter().flat_map(|name| name.chars()).all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-' | '.')) {
-        return Err(CommandError::Usage("-secret can only contain small letters, digits, - and .".to_owned()));
+        return Err(CommandError::usage("-secret can only contain small letters, digits, - and ."));
     }
     let installed = secret.as_ref().map(|_| secret::MOUNT.to_owned()).or_else(|| flag_value(matches, "installed"));
     let installed = installed.map(PathBuf::from);

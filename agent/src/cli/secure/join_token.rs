@@ -61,7 +61,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let validity = flag_value(matches, "valid").map(parse).transpose()?;
     let node = flag_value(matches, "node");
     if node.is_some() == flag_value(matches, "group").is_some() {
-        return Err(CommandError::Usage("Give either -node for one machine, or -group for many".to_owned()));
+        return Err(CommandError::usage("Give either -node for one machine, or -group for many"));
     }
 
     let folder = connection::selected_if_any(matches, environment)?;
@@ -167,9 +167,8 @@ fn authority(client: &Client) -> Result<String, CommandError> {
         authority += &pem::certificates(&certificates(&files::read(path)?));
     }
     if authority.is_empty() || authority.len() > AUTHORITY_MAX {
-        return Err(CommandError::Usage(
-            "An invitation needs the servers' CA, and no others: name its file with -ca-file or CONSUL_CACERT"
-                .to_owned(),
+        return Err(CommandError::usage(
+            "An invitation needs the servers' CA, and no others: name its file with -ca-file or CONSUL_CACERT",
         ));
     }
     Ok(authority)

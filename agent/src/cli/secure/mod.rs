@@ -52,8 +52,7 @@ const HTTPS_PORT: u16 = 8501;
 /// The values of `-server`.
 fn addresses(matches: &ArgMatches) -> Result<Vec<Address>, CommandError> {
     let addresses: Option<_> = flag_values(matches, "server").iter().map(|server| Address::parse(server)).collect();
-    addresses
-        .ok_or_else(|| CommandError::Usage("-server must be an IP address or a DNS name, without a port".to_owned()))
+    addresses.ok_or_else(|| CommandError::usage("-server must be an IP address or a DNS name, without a port"))
 }
 
 /// The command that starts an agent with this configuration.

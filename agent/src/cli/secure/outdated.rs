@@ -135,10 +135,6 @@ fn unknown_voters(
         let peers = get(server, Request::get("/v1/operator/raft/configuration").query("stale", ""))?;
         Some((peers, get(server, Request::get("/v1/agent/members"))?))
     })?;
-    let is_alive = |voter: &Value| {
-        let mut members = members.as_array().into_iter().flatten();
-        members.any(|member| member["Tags"]["id"] == voter["ID"] && member["Status"] == MemberStatus::Alive.code())
-    };
 
     // An operator may reach a server at another address than its peers do.
     let selves = Vec::from_iter(responding.iter().filter_map(|server| get(server, Request::get("/v1/agent/self"))));
@@ -149,12 +145,17 @@ fn unknown_voters(
     };
 
     let mut voters = peers["Servers"].as_array()?.clone();
-    voters.retain(|voter| voter["Voter"] == true && is_alive(voter) && !is_listed(voter));
+    voters.retain(|voter| voter["Voter"] == true && is_alive(&members, voter) && !is_listed(voter));
     // A server that responds but could not be read, as with an expired certificate, may be one of them.
     if (1..=responding.len() - selves.len()).contains(&voters.len()) {
         return None;
     }
     Some(voters.iter().map(|voter| voter["Node"].as_str().unwrap_or_default().to_owned()).collect())
+}
+
+fn is_alive(members: &Value, voter: &Value) -> bool {
+    let mut members = members.as_array().into_iter().flatten();
+    members.any(|member| member["Tags"]["id"] == voter["ID"] && member["Status"] == MemberStatus::Alive.code())
 }
 
 fn is_address_of(server: &Address, voter: &Value) -> bool {

@@ -148,9 +148,7 @@ fn replication_token(client: &Client, policy: &str, secondary: &str) -> Result<S
     };
     let secret = text(&token["SecretID"]);
     if secret.parse::<uuid::Uuid>().is_err() {
-        return Err(CommandError::Refused(
-            "the replication token's secret is hidden: use a management token".to_owned(),
-        ));
+        return Err(CommandError::refused("the replication token's secret is hidden: use a management token"));
     }
     Ok(secret)
 }

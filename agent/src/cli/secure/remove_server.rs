@@ -15,7 +15,7 @@ pub(crate) fn arguments(command: Command) -> Command {
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let [address] = &addresses(matches)?[..] else {
-        return Err(CommandError::Usage("Give the address of the server: -server=IP".to_owned()));
+        return Err(CommandError::usage("Give the address of the server: -server=IP"));
     };
     let mut folder = connection::selected(matches, environment)?;
     folder.refuse_kubernetes()?;

@@ -138,9 +138,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
 /// Also in the files of removed servers, which new ones may be modelled on.
 fn set_gossip_key(folders: &[Folder], key: &str, bootstraps: bool) -> Result<String, CommandError> {
     if !STANDARD.decode(key).is_ok_and(|bytes| Key::from(bytes).checked().is_ok()) {
-        return Err(CommandError::Usage(
-            "-gossip-key must have 16, 24 or 32 bytes in base64: lictor keygen makes one".to_owned(),
-        ));
+        return Err(CommandError::usage("-gossip-key must have 16, 24 or 32 bytes in base64: lictor keygen makes one"));
     }
     let mut report = String::new();
     for folder in folders {

@@ -79,11 +79,10 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             revoke_gone(&client, &datacenter, dry_run)
         }
         (None, None, false) if !dry_run && !machines => {
-            Err(CommandError::Usage("Name the node: lictor secure revoke NODE".to_owned()))
+            Err(CommandError::usage("Name the node: lictor secure revoke NODE"))
         }
-        _ => Err(CommandError::Usage(
-            "Give either a node, or -gone with or without -dry-run, or -invitation with or without -machines"
-                .to_owned(),
+        _ => Err(CommandError::usage(
+            "Give either a node, or -gone with or without -dry-run, or -invitation with or without -machines",
         )),
     }
 }
@@ -264,8 +263,8 @@ fn revoke_gone(client: &Client, datacenter: &str, dry_run: bool) -> Result<Outpu
     for (path, field) in [("/v1/catalog/nodes", "Node"), ("/v1/agent/members", "Name")] {
         let response = client.send_ok(Request::get(path).query("consistent", ""))?;
         if response.is_filtered() {
-            return Err(CommandError::Refused(
-                "Hidden nodes would count as gone: use a token with node:read for all nodes".to_owned(),
+            return Err(CommandError::refused(
+                "Hidden nodes would count as gone: use a token with node:read for all nodes",
             ));
         }
         let rows: Vec<Value> = response.json()?;

@@ -53,7 +53,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let name = matches.get_one::<String>("service").expect("the argument is required");
     let settings = settings(matches);
     if settings.is_empty() {
-        return Err(CommandError::Usage("Give at least one of -min-available, -probe and -reporters".to_owned()));
+        return Err(CommandError::usage("Give at least one of -min-available, -probe and -reporters"));
     }
     let client = at_primary(environment.client(matches)?);
     for _ in 0..ATTEMPTS_MAX {

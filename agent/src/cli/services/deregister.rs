@@ -23,11 +23,9 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let id = matches.get_one::<String>("id").filter(|id| !id.is_empty());
     let (ids, mut stderr) = match (id, paths.is_empty()) {
         (None, true) => {
-            return Err(CommandError::Usage(
-                "Service deregistration requires at least one file, or -id; see -help".to_owned(),
-            ));
+            return Err(CommandError::usage("Service deregistration requires at least one file, or -id; see -help"));
         }
-        (Some(_), false) => return Err(CommandError::Usage("Give files or -id, not both".to_owned())),
+        (Some(_), false) => return Err(CommandError::usage("Give files or -id, not both")),
         (Some(id), true) => (vec![id.clone()], String::new()),
         (None, false) => {
             let id = |definition| super::text(definition, "id").or_else(|| super::text(definition, "name"));

@@ -1,6 +1,6 @@
 //! `services register`: from files, or from flags.
 
-use crate::cli::args::{selector, text, texts};
+use crate::cli::args::{flag_values, selector, text, texts};
 use crate::cli::client;
 use crate::cli::sidecar::{Flags, check_flags};
 use crate::cli::verb::{CommandError, Environment, Output};
@@ -29,21 +29,20 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let paths: Vec<PathBuf> = matches.get_many("files").into_iter().flatten().cloned().collect();
     let named = matches.get_one::<String>("name").is_some();
     if !named && matches.contains_id("check") {
-        return Err(CommandError::Usage("-check needs -name; a file defines its own checks".to_owned()));
+        return Err(CommandError::usage("-check needs -name; a file defines its own checks"));
     }
     if !named && matches.contains_id("node") {
-        return Err(CommandError::Usage("-node needs -name, and takes no file".to_owned()));
+        return Err(CommandError::usage("-node needs -name, and takes no file"));
     }
     if matches.contains_id("check-interval") && !matches.contains_id("check") {
-        return Err(CommandError::Usage("-check-interval needs -check".to_owned()));
+        return Err(CommandError::usage("-check-interval needs -check"));
     }
 
     let (definitions, stderr) = match (paths.is_empty(), named) {
         (true, false) => {
-            let text = "Service registration requires at least one file, or -name; see -help";
-            return Err(CommandError::Usage(text.to_owned()));
+            return Err(CommandError::usage("Service registration requires at least one file, or -name; see -help"));
         }
-        (false, true) => return Err(CommandError::Usage("Give files or flags, not both".to_owned())),
+        (false, true) => return Err(CommandError::usage("Give files or flags, not both")),
         (true, true) => (vec![("the flags".to_owned(), from_flags(matches)?)], String::new()),
         // All of them are checked before the first is sent.
         (false, false) => super::read(&paths)?,
@@ -66,26 +65,24 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
 }
 
 fn from_flags(matches: &ArgMatches) -> Result<Value, CommandError> {
-    let text = |flag: &str| matches.get_one::<String>(flag).cloned();
-    let many = |flag: &str| matches.get_many::<String>(flag).into_iter().flatten();
     let mut definition = Map::new();
     let texts = [("name", "Name"), ("id", "ID"), ("address", "Address"), ("kind", "Kind"), ("socket", "SocketPath")];
     for (flag, key) in texts {
-        if let Some(value) = text(flag) {
-            definition.insert(key.to_owned(), value.into());
+        if let Some(value) = matches.get_one::<String>(flag) {
+            definition.insert(key.to_owned(), value.as_str().into());
         }
     }
     if let Some(port) = matches.get_one::<u16>("port") {
         definition.insert("Port".to_owned(), (*port).into());
     }
-    let tags: Vec<&String> = many("tag").collect();
+    let tags = flag_values(matches, "tag");
     if !tags.is_empty() {
         definition.insert("Tags".to_owned(), json!(tags));
     }
 
     let bad = |flag: &str, value: &str, form: &str| CommandError::Usage(format!("-{flag}={value}: write {form}"));
     let mut meta = Map::new();
-    for pair in many("meta") {
+    for pair in &flag_values(matches, "meta") {
         let (key, value) = pair.split_once('=').ok_or_else(|| bad("meta", pair, "key=value"))?;
         meta.insert(key.to_owned(), value.into());
     }
@@ -94,7 +91,7 @@ fn from_flags(matches: &ArgMatches) -> Result<Value, CommandError> {
     }
 
     let mut tagged = Map::new();
-    for pair in many("tagged-address") {
+    for pair in &flag_values(matches, "tagged-address") {
         let wrong = || bad("tagged-address", pair, "tag=address:port");
         let (tag, address) = pair.split_once('=').ok_or_else(wrong)?;
         let (address, port) = address.rsplit_once(':').ok_or_else(wrong)?;
@@ -108,7 +105,7 @@ fn from_flags(matches: &ArgMatches) -> Result<Value, CommandError> {
 
     // The sidecar's variables describe the sidecar's own service.
     let options = Flags { matches, env: |_| None }.check_options()?;
-    let checks = options.check_definitions().map_err(|error| CommandError::Usage(error.to_string()))?;
+    let checks = options.check_definitions().map_err(CommandError::usage)?;
     if !checks.is_empty() {
         definition.insert("Checks".to_owned(), checks.into());
     }

@@ -84,9 +84,7 @@ impl AgentConfig {
             };
         }
         if is_given("http-addr") {
-            return Err(CommandError::Usage(
-                "give -http-addr for an external agent or -join for an embedded one".to_owned(),
-            ));
+            return Err(CommandError::usage("give -http-addr for an external agent or -join for an embedded one"));
         }
 
         let mut args = flags::read(flags.matches)?;
@@ -114,9 +112,7 @@ impl AgentConfig {
 
         let (sources, resolved) = agent::load_for_start(&args)?;
         if resolved.server {
-            return Err(CommandError::Usage(
-                "the embedded agent cannot be a server: run lictor agent for that".to_owned(),
-            ));
+            return Err(CommandError::usage("the embedded agent cannot be a server: run lictor agent for that"));
         }
         Ok(Some(Self { resolved, sources, data_dir }))
     }
@@ -124,7 +120,7 @@ impl AgentConfig {
     /// Where the sidecar reaches the agent.
     pub(super) fn http_address(&self) -> Result<String, CommandError> {
         let remedy = "the embedded agent needs plain HTTP: set ports.http, or a unix socket in addresses.http";
-        own_address(&self.resolved).ok_or_else(|| CommandError::Usage(remedy.to_owned()))
+        own_address(&self.resolved).ok_or_else(|| CommandError::usage(remedy))
     }
 
     pub(super) fn spawn(self, log: LogHandle) -> Result<Embedded, CommandError> {
@@ -155,7 +151,7 @@ fn accept(
     let data_dir = match (flags.matches.get_one::<String>("data-dir"), temporary) {
         (Some(path), _) => Path::new(path),
         (None, Some(temporary)) if invitation.is_for_group() => temporary.path(),
-        (None, _) => return Err(CommandError::Usage(remedy.to_owned())),
+        (None, _) => return Err(CommandError::usage(remedy)),
     };
     invitation.accept(data_dir)
 }

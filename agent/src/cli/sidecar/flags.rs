@@ -291,13 +291,13 @@ impl Flags<'_> {
         let mesh = match (&service, self.is_on("connect")?) {
             (Some(service), true) => Some(MeshProxy::Registered(service.proxy_id())),
             (None, true) => {
-                return Err(CommandError::Usage("-connect needs an identity: also give -name or -service".to_owned()));
+                return Err(CommandError::usage("-connect needs an identity: also give -name or -service"));
             }
             (_, false) => None,
         };
         if service.is_none() && upstreams.is_empty() && self.one("http-proxy").is_none() {
             let remedy = "Nothing to do: give -name or -service, -upstream, -http-upstream or -http-proxy; see lictor sidecar -h";
-            return Err(CommandError::Usage(remedy.to_owned()));
+            return Err(CommandError::usage(remedy));
         }
 
         let restart = self.parsed("restart", "write no or on-failure", |text| match text {
@@ -377,7 +377,7 @@ impl Flags<'_> {
             ..self.check_options()?
         };
         let definition = Definition::new(file.unwrap_or_default(), &options, &os::host::name());
-        definition.map(Some).map_err(|error| CommandError::Usage(error.to_string()))
+        definition.map(Some).map_err(CommandError::usage)
     }
 
     fn upstreams(&self) -> Result<Vec<UpstreamSpec>, CommandError> {

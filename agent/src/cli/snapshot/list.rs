@@ -36,13 +36,12 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let path = |file: &BackupFile| file.path().display().to_string();
     Ok(match format {
         Format::Json => {
-            let row = |file: &BackupFile| json!({"Date": date(file), "Size": file.size(), "File": path(file)});
-            format::json(&Vec::from_iter(files.iter().map(row)))
+            let rows = files.iter().map(|file| json!({"Date": date(file), "Size": file.size(), "File": path(file)}));
+            format::json(&Vec::from_iter(rows))
         }
         Format::Pretty if files.is_empty() => Output::stderr_line(format_args!("{} has no backups", dir.display()), 0),
         Format::Pretty => {
-            let row = |file: &BackupFile| vec![date(file), format_size(file.size()), path(file)];
-            let rows = Vec::from_iter(files.iter().map(row));
+            let rows = Vec::from_iter(files.iter().map(|file| vec![date(file), format_size(file.size()), path(file)]));
             Output::table(table::render(&["Date", "Size", "File"], &rows, environment.bold))
         }
     })

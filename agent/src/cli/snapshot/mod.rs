@@ -48,7 +48,7 @@ fn file_argument() -> Arg {
 
 fn file(matches: &ArgMatches) -> Result<PathBuf, CommandError> {
     let file = matches.get_one::<String>("file").filter(|file| !file.is_empty());
-    file.map(PathBuf::from).ok_or_else(|| CommandError::Usage("Missing FILE argument".to_owned()))
+    file.map(PathBuf::from).ok_or_else(|| CommandError::usage("Missing FILE argument"))
 }
 
 pub(crate) fn save_arguments(command: Command) -> Command {

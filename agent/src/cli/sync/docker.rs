@@ -37,9 +37,7 @@ impl Settings {
     fn read(matches: &ArgMatches) -> Result<Self, CommandError> {
         let tags = flag_value(matches, "tags").unwrap_or_default();
         if tags.contains("{{") {
-            return Err(CommandError::Usage(
-                "-tags: templates are not supported; use SERVICE_TAGS or -tag-labels".to_owned(),
-            ));
+            return Err(CommandError::usage("-tags: templates are not supported; use SERVICE_TAGS or -tag-labels"));
         }
         Ok(Self {
             host_name: machine::host_name(),

@@ -20,7 +20,7 @@ fn log_arguments() -> [Arg; 2] {
 /// The log is written until the result is dropped.
 fn start_log(matches: &ArgMatches) -> Result<impl Sized, CommandError> {
     let level = LogLevel::named(&required(matches, "log-level")?)
-        .ok_or_else(|| CommandError::Usage("-log-level must be trace, debug, info, warn or error".to_owned()))?;
+        .ok_or_else(|| CommandError::usage("-log-level must be trace, debug, info, warn or error"))?;
     let json = is_on(matches, "log-json");
     let log = LogConfig { level, json, file: None, rotation: Rotation::default(), syslog: None };
     log::start(&log).map_err(CommandError::refused)

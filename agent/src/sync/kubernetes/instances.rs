@@ -238,20 +238,20 @@ fn targets<'a>(
             if let Some(cause) = nodes.error {
                 return Err(ServiceError::Nodes(cause.to_owned()));
             }
-            let node = |(endpoint, _): (&'a Endpoint, _)| {
+            let targets = endpoints()?.filter_map(|(endpoint, _)| {
                 let address = nodes.of(endpoint)?.address(Family::of(endpoint.addresses.first()?)?)?;
                 let is_open = endpoint.passes() && service.spec.is_served_at(address);
                 is_open.then_some(Target::new(address, TargetKind::Node(endpoint), None))
-            };
-            endpoints()?.filter_map(node).collect()
+            });
+            targets.collect()
         }
         ServiceType::ClusterIp => {
-            let pod = |(endpoint, ports): (&'a Endpoint, _)| {
+            let targets = endpoints()?.flat_map(|(endpoint, ports)| {
                 let passes = Some(endpoint.passes());
                 let addresses = endpoint.addresses.iter();
                 addresses.map(move |address| Target::new(address, TargetKind::Pod(endpoint, ports), passes))
-            };
-            endpoints()?.flat_map(pod).collect()
+            });
+            targets.collect()
         }
     })
 }

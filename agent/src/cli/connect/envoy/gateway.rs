@@ -63,8 +63,9 @@ pub(super) fn register(
 
     let mut bound = Vec::new();
     for text in flag_values(matches, "bind-address") {
-        let unnamed = || Error::Address { address: text.clone(), problem: "write NAME=HOST:PORT".to_owned() };
-        let (name, text) = text.split_once('=').ok_or_else(unnamed)?;
+        let Some((name, text)) = text.split_once('=') else {
+            return Err(Error::Address { address: text.clone(), problem: "write NAME=HOST:PORT".to_owned() }.into());
+        };
         bound.push((name.to_owned(), address(text)?));
     }
     if !bound.is_empty() {
