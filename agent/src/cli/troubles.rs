@@ -4,7 +4,7 @@ use super::client::{self, Client, ClientError};
 use super::format::{self, Format};
 use super::table::{self, Tone};
 use super::verb::{CommandError, Environment, Output};
-use crate::cli::args::text;
+use crate::cli::args::{flag_value, text};
 use clap::{ArgMatches, Command};
 use lictor_api::http::wire::{ServiceHealth, WireTrouble};
 use lictor_base::list::counted_examples;
@@ -186,10 +186,9 @@ impl Change {
 pub(crate) fn changes(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let client = environment.client(matches)?;
     let format = Format::read(matches)?;
-    let text = |name: &str| matches.get_one::<String>(name).filter(|text| !text.is_empty()).cloned();
-    let since = text("since").unwrap_or_else(|| "1h".to_owned());
+    let since = flag_value(matches, "since").unwrap_or_else(|| "1h".to_owned());
     let since = (since != "0").then_some(("since", since));
-    let others = ["kind", "about"].into_iter().filter_map(|name| Some((name, text(name)?)));
+    let others = ["kind", "about"].into_iter().filter_map(|name| Some((name, flag_value(matches, name)?)));
     let query: Vec<(&str, String)> = since.into_iter().chain(others).collect();
     let changes: Vec<Change> =
         client.get("/v1/changes", &query).map_err(CommandError::context("Error querying the agent"))?;

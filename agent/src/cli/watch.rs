@@ -4,10 +4,11 @@
 use super::child::{self, Exit, Program};
 use super::client;
 use super::client::{Client, ClientError, HiddenRows, escape};
+use super::kv;
 use super::os::process::describe_exit;
 use super::terminal;
 use super::verb::{CommandError, Environment, Output};
-use crate::cli::args::{selector, text};
+use crate::cli::args::{flag_value, is_on, selector, text};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use lictor_base::backoff::Backoff;
 use lictor_client::rows::ObjectId;
@@ -78,32 +79,25 @@ impl WatchQuery {
     }
 
     pub(super) fn read(matches: &ArgMatches) -> Result<Self, CommandError> {
-        let text = |name: &str| matches.get_one::<String>(name).filter(|text| !text.is_empty()).cloned();
+        let text = |name: &str| flag_value(matches, name);
+        let single = |name: &str| {
+            text(name).ok_or_else(|| CommandError::Usage(format!("Must specify a single {name} to watch")))
+        };
         let kind = text("type").ok_or_else(|| CommandError::usage("Watch type must be specified"))?;
 
         let mut query = Vec::new();
         let (flags, path, form): (&[&str], String, PayloadForm) = match kind.as_str() {
-            "key" => {
-                let key = text("key").ok_or_else(|| CommandError::usage("Must specify a single key to watch"))?;
-                (&["key"], format!("/v1/kv/{}", escape(key.strip_prefix('/').unwrap_or(&key))), PayloadForm::Key)
-            }
+            "key" => (&["key"], kv::path(&single("key")?), PayloadForm::Key),
             "keyprefix" => {
-                let prefix =
-                    text("prefix").ok_or_else(|| CommandError::usage("Must specify a single prefix to watch"))?;
                 query.push(("recurse", String::new()));
-                (
-                    &["prefix"],
-                    format!("/v1/kv/{}", escape(prefix.strip_prefix('/').unwrap_or(&prefix))),
-                    PayloadForm::Keys,
-                )
+                (&["prefix"], kv::path(&single("prefix")?), PayloadForm::Keys)
             }
             "services" => (&["filter"], "/v1/catalog/services".to_owned(), PayloadForm::Whole),
             "nodes" => (&["filter"], "/v1/catalog/nodes".to_owned(), PayloadForm::Whole),
             "service" => {
-                let service =
-                    text("service").ok_or_else(|| CommandError::usage("Must specify a single service to watch"))?;
+                let service = single("service")?;
                 query.extend(matches.get_many("tag").into_iter().flatten().cloned().map(|tag| ("tag", tag)));
-                if matches.get_one::<bool>("passingonly") == Some(&true) {
+                if is_on(matches, "passingonly") {
                     query.push(("passing", "1".to_owned()));
                 }
                 let flags = &["service", "tag", "passingonly", "filter"];
@@ -126,8 +120,7 @@ impl WatchQuery {
             }
             "connect_roots" => (&[], "/v1/agent/connect/ca/roots".to_owned(), PayloadForm::Whole),
             "connect_leaf" => {
-                let service =
-                    text("service").ok_or_else(|| CommandError::usage("Must specify a single service to watch"))?;
+                let service = single("service")?;
                 (&["service"], format!("/v1/agent/connect/ca/leaf/{}", escape(&service)), PayloadForm::Whole)
             }
             other => return Err(CommandError::Usage(format!("Unsupported watch type: {other}"))),

@@ -177,12 +177,9 @@ impl<T> Member<T> {
 
     fn add_sample(&mut self, latency: Duration) {
         let sample = latency.as_secs_f64() + LATENCY_FLOOR;
-        self.latency = Some(match self.latency {
-            Some(average) if !self.latency_expired => {
-                average + SMOOTHING * (sample.min(average * SAMPLE_LIMIT) - average)
-            }
-            _ => sample,
-        });
+        let average = if self.latency_expired { None } else { self.latency };
+        let smoothed = average.map(|average| average + SMOOTHING * (sample.min(average * SAMPLE_LIMIT) - average));
+        self.latency = Some(smoothed.unwrap_or(sample));
         self.latency_expired = false;
     }
 

@@ -119,13 +119,8 @@ impl Route {
         }
         for split in &next.splits {
             weight_end += u64::try_from(split.weight.0).unwrap_or_default();
-            destinations.push(Destination::new(
-                chain,
-                node(&split.next_node)?,
-                &settings,
-                &split.definition,
-                weight_end,
-            )?);
+            let target = node(&split.next_node)?;
+            destinations.push(Destination::new(chain, target, &settings, &split.definition, weight_end)?);
         }
 
         Ok(Self { matcher, prefix_rewrite: settings.prefix_rewrite, destinations, position: seed.into() })

@@ -29,9 +29,9 @@ pub(super) use objects::Token;
 
 use super::Verb;
 use super::args::{flag_value, flag_values, is_on, required, text, texts};
-use super::client::{Client, ClientError};
+use super::client::{self, Client, ClientError};
 use super::verb::{CommandError, Output};
-use clap::Arg;
+use clap::{Arg, Command};
 use lictor_catalog::model::{self, AclPolicy};
 use lictor_client::Request;
 use serde::Serialize;
@@ -73,9 +73,9 @@ pub(super) const VERBS: &[Verb] = &[
         "Manages policies: named sets of rules",
         &[
             Verb::Leaf("create", "Creates a policy", policy::create_arguments, policy::create),
-            Verb::Leaf("delete", "Deletes a policy", policy::delete_arguments, policy::delete),
+            Verb::Leaf("delete", "Deletes a policy", delete_arguments, policy::delete),
             Verb::Leaf("list", "Lists the policies", show::list_arguments, policy::list),
-            Verb::Leaf("read", "Shows a policy", policy::read_arguments, policy::read),
+            Verb::Leaf("read", "Shows a policy", read_arguments, policy::read),
             Verb::Leaf("update", "Changes a policy", policy::update_arguments, policy::update),
         ],
     ),
@@ -84,9 +84,9 @@ pub(super) const VERBS: &[Verb] = &[
         "Manages roles: named sets of policies and identities",
         &[
             Verb::Leaf("create", "Creates a role", role::create_arguments, role::create),
-            Verb::Leaf("delete", "Deletes a role", role::delete_arguments, role::delete),
+            Verb::Leaf("delete", "Deletes a role", delete_arguments, role::delete),
             Verb::Leaf("list", "Lists the roles", show::list_arguments, role::list),
-            Verb::Leaf("read", "Shows a role", role::read_arguments, role::read),
+            Verb::Leaf("read", "Shows a role", read_arguments, role::read),
             Verb::Leaf("update", "Changes a role", role::update_arguments, role::update),
         ],
     ),
@@ -133,6 +133,16 @@ fn selector_flags() -> [Arg; 2] {
     [text("id", "ID", "Select by ID, or by a unique prefix"), text("name", "NAME", "Select by name")]
 }
 
+/// The arguments of `read` for a policy or a role.
+fn read_arguments(command: Command) -> Command {
+    client::server_options(command.args(selector_flags()).args(show::flags()))
+}
+
+/// The arguments of `delete` for a policy or a role.
+fn delete_arguments(command: Command) -> Command {
+    client::server_options(command.args(selector_flags()))
+}
+
 /// Sends a value as JSON, and decodes the response.
 pub(super) fn send<T: Serialize, U: DeserializeOwned>(
     client: &Client,
@@ -159,14 +169,11 @@ fn resolve_id(client: &Client, list: &str, field: &str, kind: &str, start: &str)
         return Ok(start.to_owned());
     }
 
-    let built_in = match (kind, start) {
-        ("token", "anonymous") => Some(model::Token::ANONYMOUS),
-        ("policy", "global-management") => Some(AclPolicy::MANAGEMENT),
-        ("policy", "builtin/global-read-only") => Some(AclPolicy::READ_ONLY),
-        _ => None,
-    };
-    if let Some(id) = built_in {
-        return Ok(id.to_string());
+    match (kind, start) {
+        ("token", "anonymous") => return Ok(model::Token::ANONYMOUS.to_string()),
+        ("policy", "global-management") => return Ok(AclPolicy::MANAGEMENT.to_string()),
+        ("policy", "builtin/global-read-only") => return Ok(AclPolicy::READ_ONLY.to_string()),
+        _ => {}
     }
 
     let context = format!("Error determining {kind} ID");

@@ -86,10 +86,6 @@ impl Selector {
     }
 }
 
-pub(crate) fn read_arguments(command: Command) -> Command {
-    client::server_options(command.args(selector_flags()).args(show::flags()))
-}
-
 pub(crate) fn read(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let show = Printer::read(matches)?;
     let selector = Selector::read(matches)?;
@@ -137,10 +133,6 @@ pub(crate) fn update(matches: &ArgMatches, environment: &Environment) -> Result<
 
 pub(crate) fn list(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     show::list::<Vec<Policy>>(matches, environment, "/v1/acl/policies", &[], "policy list")
-}
-
-pub(crate) fn delete_arguments(command: Command) -> Command {
-    client::server_options(command.args(selector_flags()))
 }
 
 pub(crate) fn delete(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {

@@ -2,7 +2,7 @@
 
 use super::objects::Role;
 use super::show::{self, Printer};
-use super::{delete as delete_row, flag_value, grants, is_on, put, required, resolve_id, selector_flags, text};
+use super::{delete as delete_row, flag_value, grants, is_on, put, required, resolve_id, text};
 use crate::cli::client::{self, Client, escape};
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
@@ -37,10 +37,6 @@ pub(crate) fn create(matches: &ArgMatches, environment: &Environment) -> Result<
     grants::complete(&client, &mut role.grants)?;
     let stored: Role = put(&client, ROLE, &role, "Failed to create new role")?;
     Ok(show.output(&stored))
-}
-
-pub(crate) fn read_arguments(command: Command) -> Command {
-    client::server_options(command.args(selector_flags()).args(show::flags()))
 }
 
 pub(crate) fn read(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
@@ -94,10 +90,6 @@ pub(crate) fn update(matches: &ArgMatches, environment: &Environment) -> Result<
 
 pub(crate) fn list(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     show::list::<Vec<Role>>(matches, environment, "/v1/acl/roles", &[], "role list")
-}
-
-pub(crate) fn delete_arguments(command: Command) -> Command {
-    client::server_options(command.args(selector_flags()))
 }
 
 pub(crate) fn delete(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {

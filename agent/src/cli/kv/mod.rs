@@ -19,7 +19,7 @@ struct Entry {
 }
 
 /// The path of a key in the API: without a leading slash, and escaped.
-fn path(key: &str) -> String {
+pub(super) fn path(key: &str) -> String {
     format!("/v1/kv/{}", client::escape(key.strip_prefix('/').unwrap_or(key)))
 }
 

@@ -158,10 +158,9 @@ fn format_status(status: &Status) -> Output {
         let moving = Some(("Moving", &machines.moving)).filter(|(_, names)| !names.is_empty());
         let sides = [("In Consul", &machines.consul), ("In lictor", &machines.lictor), ("In both", &machines.both)];
         for (side, names) in sides.into_iter().chain(moving) {
-            lines.push((
-                side,
-                if names.is_empty() { "0".to_owned() } else { format!("{} ({})", names.len(), names.join(", ")) },
-            ));
+            let text =
+                if names.is_empty() { "0".to_owned() } else { format!("{} ({})", names.len(), names.join(", ")) };
+            lines.push((side, text));
         }
     }
 
@@ -172,10 +171,6 @@ fn format_status(status: &Status) -> Output {
     lines.extend(status.blockers.iter().map(|blocker| ("Finish", format!("blocked, as {blocker}"))));
     lines.extend((status.phase == "running" && status.blockers.is_empty()).then(|| ("Finish", "possible".to_owned())));
 
-    Output::text(
-        lines
-            .iter()
-            .map(|(label, text)| format!("{label:<11}{}\n", lictor_base::escape::line(text)))
-            .collect::<String>(),
-    )
+    let lines = lines.iter().map(|(label, text)| format!("{label:<11}{}\n", lictor_base::escape::line(text)));
+    Output::text(lines.collect::<String>())
 }

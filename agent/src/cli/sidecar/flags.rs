@@ -158,12 +158,9 @@ impl Flags<'_> {
 
     pub(super) fn many(&self, flag: &str) -> Vec<String> {
         let given = flag_values(self.matches, flag);
-        match self.variable(flag) {
-            Some(list) if given.is_empty() => {
-                list.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect()
-            }
-            _ => given,
-        }
+        let list = if given.is_empty() { self.variable(flag) } else { None };
+        let Some(list) = list else { return given };
+        list.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect()
     }
 
     fn parsed<T>(

@@ -64,13 +64,9 @@ pub(in crate::proxy) fn respond<'a>(
 }
 
 async fn open(router: &NameRouter, head: &mut request::Parts, owner: &Owner) -> Result<(), Refusal> {
-    let upgrade = match head.extensions.remove::<OnUpgrade>() {
-        Some(upgrade) if head.version != Version::HTTP_2 && router.tunnel.is_none() => upgrade,
-        _ => {
-            return Err(
-                Rejection::new(StatusCode::NOT_IMPLEMENTED, "CONNECT needs an HTTP/1 connection of its own").into()
-            );
-        }
+    let is_supported = head.version != Version::HTTP_2 && router.tunnel.is_none();
+    let (true, Some(upgrade)) = (is_supported, head.extensions.remove::<OnUpgrade>()) else {
+        return Err(Rejection::new(StatusCode::NOT_IMPLEMENTED, "CONNECT needs an HTTP/1 connection of its own").into());
     };
     // hyper would discard the tunnel's first bytes as that body.
     if head.headers.contains_key(header::TRANSFER_ENCODING)

@@ -14,9 +14,8 @@ use lictor_runtime::telemetry::log;
 use settings::RawSettings;
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
-    let refused = |error: settings::SettingsError| CommandError::Usage(error.to_string());
-    let given = RawSettings::read(matches).map_err(refused)?;
-    let settings = Settings::new(&given).map_err(refused)?;
+    let given = RawSettings::read(matches).map_err(CommandError::usage)?;
+    let settings = Settings::new(&given).map_err(CommandError::usage)?;
     // Not stale: that applies to the snapshot, and never to the lock.
     let options = Options::resolve(&|flag| given.text(flag), false, &environment.env)?;
     let _log = log::start(&settings.log).map_err(CommandError::refused)?;
