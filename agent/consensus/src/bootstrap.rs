@@ -179,6 +179,7 @@ impl Bootstrap {
         if self.seen.len() < SEEN_MAX {
             self.seen.extend(self.candidates.keys());
         }
+
         let mut out = Vec::new();
         if self.started || self.saving {
             return out;
@@ -193,6 +194,7 @@ impl Bootstrap {
             self.broadcast_promise(&mut out);
             self.start_if_all_promised(&mut out);
         }
+
         out
     }
 
@@ -268,6 +270,7 @@ impl Bootstrap {
                 None => "waiting for gossip".to_owned(),
             }));
         };
+
         let missing = bound.members.iter().filter(|member| !self.promises.contains(member));
         let missing: Vec<String> =
             missing.map(|member| format!("{} (log store {})", member.node, member.engine)).collect();
@@ -293,9 +296,11 @@ impl Bootstrap {
         if let Some((node, cluster)) = clusters().next() {
             return Some(format!("server {node} belongs to cluster {cluster} already: waiting to be added by it"));
         }
+
         if self.expect == 1 {
             return None;
         }
+
         if let Some(other) = self.candidates.values().find(|other| other.expect != self.expect) {
             return Some(format!(
                 "server {} has bootstrap_expect {}, this one {}: set them equal",
@@ -308,6 +313,7 @@ impl Bootstrap {
                 other.node, other.algorithm, self.algorithm
             ));
         }
+
         let found = self.candidates.len();
         let expect = self.expect;
         if !self.candidates.contains_key(&self.me.node) || found < expect {
@@ -338,6 +344,7 @@ impl Bootstrap {
         if !proposal.members.contains(&self.me) || !proposal.members.contains(&by) || by == self.me {
             return;
         }
+
         let cluster = proposal.cluster;
         if let Some(ours) = self.joined {
             // A member of the proposed cluster has certainly promised it: no server starts before all members have.
@@ -351,6 +358,7 @@ impl Bootstrap {
             }
             return;
         }
+
         if let Some(bound) = &self.promise.promised {
             if *bound == proposal {
                 self.promises.insert(by);
@@ -368,10 +376,12 @@ impl Bootstrap {
                 return;
             }
         }
+
         if self.promise.refused.contains(&cluster) {
             out.push(Output::Send { to: by.node, message: Message::Refused { cluster, by: self.me } });
             return;
         }
+
         if !self.candidates.contains_key(&proposal.proposer) {
             if self.has_failed(&proposal) {
                 self.refuse(cluster, out);
@@ -386,6 +396,7 @@ impl Bootstrap {
         if self.algorithm.fits(cluster).is_err() {
             return self.refuse(cluster, out);
         }
+
         self.promises = BTreeSet::from([by]);
         self.promise.promised = Some(proposal);
         self.save(out);

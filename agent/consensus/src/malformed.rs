@@ -51,12 +51,14 @@ pub fn envelopes() -> Seeds {
         engines[leader].transfer(EngineId(2 - leader as u64)).expect("another voter");
         deliver(&mut engines, &mut said);
     }
+
     let mut seeds = Seeds::new();
     // Only messages to the first engine, and the longest of each kind; the kind is the third byte.
     said.retain(|(_, to, _)| *to == EngineId(1));
     let mut envelopes: Vec<Vec<u8>> = said.into_iter().map(|(_, _, envelope)| envelope.encode().to_vec()).collect();
     envelopes.sort_by_key(|bytes| (bytes[2], std::cmp::Reverse(bytes.len())));
     envelopes.dedup_by_key(|bytes| bytes[2]);
+
     for bytes in envelopes {
         let name = match bytes[2] {
             0 => "append",
@@ -80,6 +82,7 @@ pub fn record(bytes: &[u8]) -> Verdict {
     let mut accepted = false;
     let snapshot = bootstrap(&members(1));
     let first = Vote { term: 1, vote: 1, commit: 2 }.encode();
+
     let start = |snapshot: &Snapshot, vote: &[u8], log: &[(u64, Bytes)]| {
         let found = Recovered {
             engine: EngineId(1),
@@ -92,6 +95,7 @@ pub fn record(bytes: &[u8]) -> Verdict {
             lives_on(&mut engine);
         }
     };
+
     if let Ok(entry) = Entry::decode(bytes) {
         assert_round_trip(&entry, Entry::encode, Entry::decode);
         start(&snapshot, &first, &[(entry.index, Bytes::copy_from_slice(bytes))]);
@@ -109,6 +113,7 @@ pub fn record(bytes: &[u8]) -> Verdict {
         start(&found, &vote, &[]);
         accepted = true;
     }
+
     if accepted { Ok(()) } else { Err("no record of this format".to_owned()) }
 }
 

@@ -99,11 +99,13 @@ impl Agent {
         let AgentComponents { facts, mut gossip, mut role, mut owned } = parts;
         let config = &facts.config;
         gossip.set_retry_join(&if config.gossips() { config.join.names() } else { config.server_names() });
+
         if let Some(role) = &mut role {
             role.set_trust(GossipTrust::new(&facts.config, facts.config.tls.rpc.verify_incoming));
             role.set_admission(config.admits_servers_by_token());
         }
         owned.set_gossip_keys(&gossip.own_keys());
+
         let server_tags = role.as_ref().map(|role| (role.tags(), role.cluster_tags()));
         let listed_members = gossip.members().into();
         Self {
@@ -387,6 +389,7 @@ impl Agent {
             self.gossip.timer(now);
         }
         self.drain_gossip(now, effects);
+
         if let Some(role) = &mut self.role {
             if let Err(divergence) = role.finish(now, effects) {
                 self.exit_reason = Some(ExitReason::Fatal(divergence.to_string()));
@@ -409,22 +412,27 @@ impl Agent {
                 self.registry.server_known(now);
             }
         }
+
         for server in self.role.as_mut().map(Role::take_replaced_servers).unwrap_or_default() {
             self.force_leave(now, &server, false);
         }
+
         if let Some(coordinate) = self.gossip.coordinate()
             && self.facts.config.gossips()
         {
             self.registry.coordinate(now, coordinate);
         }
         self.local_changed |= self.registry.finish(now, effects);
+
         if self.monitor.is_due(now) {
             self.update_conditions(now, effects);
         }
+
         if self.leaving.is_some() {
             self.continue_leave(now, effects);
             self.drain_gossip(now, effects);
         }
+
         if self.wan.as_mut().is_some_and(|wan| wan.finish(now, &self.server_members, effects)) {
             self.update_tags(now);
             self.drain_gossip(now, effects);
@@ -432,6 +440,7 @@ impl Agent {
         if self.leaving.as_ref().is_some_and(|leaving| now >= leaving.deadline) {
             self.finish_leave(effects);
         }
+
         if std::mem::take(&mut self.local_changed) {
             effects.push(Effect::PublishLocal(Arc::new(self.local_view())));
         }
@@ -462,6 +471,7 @@ impl Agent {
         if joined > JOINED_LINES_MAX {
             tracing::info!("{joined} members joined");
         }
+
         for output in outputs {
             match output {
                 Output::Packet { to, bytes } => effects.push(Effect::Packet { to, bytes }),
@@ -512,6 +522,7 @@ impl Agent {
                 }
             }
         }
+
         // A request may have changed keys or history, which must be persisted before the response is sent.
         let responses = self.gossip.take_responses().into_iter();
         effects.extend(responses.map(|(ticket, body)| Effect::GossipAnswer { ticket, body }));

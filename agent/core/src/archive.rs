@@ -175,6 +175,7 @@ pub fn read<T>(
     let mut meta = None;
     let mut state = None;
     let mut sums = None;
+
     for entry in tar.entries()? {
         let mut entry = entry?;
         let name = entry.path()?.display().to_string();
@@ -190,12 +191,14 @@ pub fn read<T>(
             _ => return Err(ArchiveError::Unexpected(name)),
         }
     }
+
     // Read to the very end, where gzip's own checksum is.
     let mut rest = tar.into_inner();
     io::copy(&mut rest, &mut io::sink())?;
     if rest.limit() == 0 {
         return Err(ArchiveError::TooLarge);
     }
+
     let (meta, meta_sum) = meta.ok_or(ArchiveError::Missing(META))?;
     let (state, state_sum) = state.ok_or(ArchiveError::Missing(STATE))?;
     let sums = sums.ok_or(ArchiveError::Missing(SUMS))?;

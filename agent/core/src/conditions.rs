@@ -52,10 +52,12 @@ pub(crate) fn of_gossip(diagnosis: Diagnosis, members: &[Member], facts: &Facts)
     let config = &facts.config;
     let address = SocketAddr::new(config.addresses.advertise, config.ports.serf_lan);
     let mut found = Vec::new();
+
     // A single server may be a whole cluster, whatever `lictor join` was asked to do.
     let needs_members = !config.server || !config.join.retry_join.is_empty();
     let join = join_error.filter(|_| needs_members).map(|(member, error)| of_join(member, &error));
     found.extend(join.filter(|join| !config.server || join.kind() != Some(ConditionKind::NoServers)));
+
     found.extend(match reachability {
         Reachability::Full => None,
         Reachability::TcpOnly => Some(Condition::new(
@@ -67,6 +69,7 @@ pub(crate) fn of_gossip(diagnosis: Diagnosis, members: &[Member], facts: &Facts)
             format!("this agent reaches the other members, but nothing arrives at its advertised address {address}"),
         )),
     });
+
     found.extend(links.first().map(|(name, lineage)| {
         Condition::new(
             ConditionKind::OtherCluster,
@@ -76,6 +79,7 @@ pub(crate) fn of_gossip(diagnosis: Diagnosis, members: &[Member], facts: &Facts)
     found.extend(namesake.map(|other| {
         Condition::new(ConditionKind::NameConflict, format!("the live agent at {other} has this name too"))
     }));
+
     let is_member = |joiner| members.iter().any(|member| member.address == joiner && member.is_live());
     let refused = refused_joiners.iter().filter(|(joiner, ..)| !is_member(*joiner));
     let refused: Vec<_> = refused.map(|(joiner, name, why)| format!("{name:?} at {joiner} was told: {why}")).collect();

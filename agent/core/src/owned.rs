@@ -138,6 +138,7 @@ impl LocalRegistry {
             servers: ServerReachability::Unknown(now + SYNC_TIMEOUT),
             is_sync_stopped: false,
         };
+
         if let Some(ports) = ports {
             registry.local.set_ports(ports, &records);
         }
@@ -498,6 +499,7 @@ impl LocalRegistry {
         if self.local.deadline().is_some_and(|deadline| deadline <= now) {
             self.local.timer(now, &mut self.local_effects);
         }
+
         self.fail_removed_checks();
         self.abandon_drains(|drain| drain.expires <= now);
         for effect in std::mem::take(&mut self.local_effects) {
@@ -509,16 +511,19 @@ impl LocalRegistry {
                 LocalEffect::Warn(text) => tracing::warn!(target: LOG_TARGET, "{text}"),
             }
         }
+
         if self.published_denied != *self.local.denied() {
             self.published_denied = self.denied();
             effects.push(Effect::PublishDenied(self.denied()));
         }
+
         let changed = std::mem::take(&mut self.changed);
         if self.is_sync_stopped {
             self.sync_effects.clear();
             self.respond_to_synced(now);
             return changed;
         }
+
         if changed {
             self.sync.local_changed(now, &mut self.local, &mut self.rng, &mut self.sync_effects);
         }
@@ -526,10 +531,12 @@ impl LocalRegistry {
             self.sync.timer(now, &mut self.local, &mut self.rng, &mut self.sync_effects);
         }
         self.respond_to_synced(now);
+
         if self.published_withdrawn != *self.sync.withdrawn() {
             self.published_withdrawn = Arc::clone(self.sync.withdrawn());
             effects.push(Effect::PublishWithdrawn(Arc::clone(self.sync.withdrawn())));
         }
+
         let mut has_new_coordinate = false;
         for effect in self.sync_effects.drain(..) {
             match effect {

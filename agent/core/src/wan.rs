@@ -87,11 +87,13 @@ impl WanPool {
         tags.insert("role".to_owned(), "consul".to_owned());
         tags.insert("port".to_owned(), facts.config.ports.server.to_string());
         tags.insert("raft_vsn".to_owned(), "3".to_owned());
+
         let name = format!("{}.{}", facts.node_name, facts.config.datacenter).into();
         let config = GossipConfig { coordinates: !facts.config.disable_coordinates, ..config };
         let remembered_until = now + config.reconnect_timeout;
         let mut gossip = Gossip::new(config, me, name, tags, rng, now)?;
         gossip.record_coordinates();
+
         Ok(Self {
             gossip,
             facts,
@@ -200,6 +202,7 @@ impl WanPool {
             self.join_missing_servers(now, lan);
             self.is_outdated |= self.unlisted(&self.view.members) != self.view.unlisted;
         }
+
         let mut changed = self.is_outdated;
         let mut answers = Vec::new();
         for output in self.gossip.outputs() {
@@ -222,10 +225,12 @@ impl WanPool {
                 other => self.log(other),
             }
         }
+
         let before = changed.then(|| self.datacenters());
         if changed || is_due {
             self.publish(changed, effects);
         }
+
         let answers = answers.into_iter().filter(|(ticket, _)| *ticket != OWN_JOIN);
         effects.extend(answers.map(|(ticket, result)| Effect::Answer { ticket, answer: Answer::Joined(result) }));
         before.is_some_and(|before| before != self.datacenters())
@@ -265,6 +270,7 @@ impl WanPool {
                 .chain(self.remembered.iter().filter(|_| now < self.remembered_until).map(|server| server.address))
                 .collect()
         };
+
         let before = missing(&self.lan);
         let addresses = missing(lan);
         self.lan = Arc::clone(lan);

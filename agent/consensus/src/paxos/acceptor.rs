@@ -81,10 +81,12 @@ impl Paxos {
         if !self.accepts_proposer(header.ballot, heartbeat.leads || !self.has_granted_lease()) {
             return Ok(());
         }
+
         let last = self.log.last();
         if heartbeat.accepted > last {
             return Err(Refused::Forgotten { last: Index(last), told: Index(heartbeat.accepted) });
         }
+
         if heartbeat.leads {
             self.grant_lease(Some(header.ballot));
         }
@@ -92,6 +94,7 @@ impl Paxos {
         if unsynced || self.log.vote.decided < header.decided {
             self.catch_up_from(from);
         }
+
         // The answer does not wait for the disk, or a slow one would look like a dead server. But it confirms only a
         // ballot that a crash cannot make this server forget.
         let round = if self.promise_is_durable() { heartbeat.round } else { 0 };

@@ -85,6 +85,7 @@ impl Paxos {
         let now = self.now;
         let timeout = self.config.election_ticks();
         self.election.others.retain(|_, (.., at)| now <= *at + timeout / 2);
+
         let writes = self.proposer.is_some() && self.election.eligible.is_some() && !self.promise_is_durable();
         if writes && !self.is_stalled() {
             return self.announce_leaderless(Some(self.rank()));
@@ -92,8 +93,10 @@ impl Paxos {
         if !self.is_leaderless() || self.configuration.members.node(self.me).is_none() {
             return;
         }
+
         let rank = self.is_eligible().then(|| self.rank());
         self.election.eligible = rank.map(|_| self.election.eligible.unwrap_or(now));
+
         // The others lose their leader at about the same time, and need a moment to announce their ranks.
         let waited = self.election.eligible.is_some_and(|since| now >= since + timeout / 3);
         let others = self.election.others.values();

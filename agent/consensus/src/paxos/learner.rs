@@ -198,8 +198,10 @@ impl Paxos {
             self.enter_configuration(self.snapshot.configuration.clone());
         }
         self.apply_stop_signs();
+
         self.learner.source = None;
         self.learner.step();
+
         let behind = decided < header.decided;
         let follows = self.leader() == Some(from) && self.configuration.members.node(self.me).is_some();
         // A leader can stream the entries of its own ballot in phase 2, which needs no further fetch.

@@ -25,6 +25,7 @@ impl Paxos {
         let snapshot = snapshot.unwrap_or_else(|| Some(SnapshotHandle::default())).ok_or(RecoverError::Snapshot)?;
         let mut log = log(found, &snapshot)?;
         let configuration = log.configuration_after(snapshot.index).unwrap_or_else(|| snapshot.configuration.clone());
+
         let mut paxos = Self {
             me: found.engine,
             trailing: Trailing::new(&config),
@@ -46,6 +47,7 @@ impl Paxos {
             snapshot,
             turn: Ready { batch: Batch(1), ..Ready::default() },
         };
+
         if paxos.configuration.majority(|peer| peer == paxos.me) {
             paxos.campaign(0, None);
         } else if found.vote.is_some() {
@@ -59,6 +61,7 @@ impl Paxos {
 fn log(found: &Recovered, snapshot: &SnapshotHandle) -> Result<Log, RecoverError> {
     let vote = found.vote.as_deref().map_or_else(|| Some(Vote::default()), Vote::decode).ok_or(RecoverError::Vote)?;
     let vote = Vote { promised: vote.promised.max(snapshot.ballot), decided: vote.decided.max(snapshot.index), ..vote };
+
     // This server does not need what the snapshot covers, so everything up to the last unreadable entry is left out.
     let covered = found.trailing.iter().rev().zip((1..=snapshot.index).rev());
     let covered = covered.map_while(|((stored, record), index)| Entry::decode(record).filter(|_| *stored == index));
@@ -66,6 +69,7 @@ fn log(found: &Recovered, snapshot: &SnapshotHandle) -> Result<Log, RecoverError
     let start_ballot = entries.pop().map_or(snapshot.ballot, |first| first.ballot);
     let start_index = snapshot.index - entries.len() as u64;
     entries.reverse();
+
     for ((stored, record), index) in found.log.iter().zip(snapshot.index + 1..) {
         let entry = Entry::decode(record).ok_or(RecoverError::Record(*stored))?;
         if *stored != index || snapshot.index == 0 || entry.ballot > vote.promised {
@@ -73,6 +77,7 @@ fn log(found: &Recovered, snapshot: &SnapshotHandle) -> Result<Log, RecoverError
         }
         entries.push(entry);
     }
+
     let log = Log::new(vote, start_index, start_ballot, entries);
     if vote.decided > log.last() { Err(RecoverError::Contradiction) } else { Ok(log) }
 }

@@ -202,6 +202,7 @@ impl Message {
         if !is_valid {
             return Err(Malformed);
         }
+
         let mut message = pb::Message::default();
         let kind = KINDS.iter().find(|(ours, _)| *ours == self.kind).ok_or(Malformed)?.1;
         message.set_msg_type(kind);
@@ -210,6 +211,7 @@ impl Message {
         message.term = self.term;
         message.log_term = self.log_term;
         message.index = self.index;
+
         let entries = self.entries.into_iter().map(Entry::into_engine).collect::<Result<Vec<_>, _>>()?;
         message.set_entries(entries.into());
         message.commit = self.commit;
@@ -304,12 +306,14 @@ impl Change {
         if self.changes.len() > 2 * MEMBERS_MAX || self.names.len() > MEMBERS_MAX {
             return Err(Malformed);
         }
+
         let mut theirs = pb::ConfChangeV2::default();
         theirs.set_transition(match self.transition {
             Transition::Auto => pb::ConfChangeTransition::Auto,
             Transition::Implicit => pb::ConfChangeTransition::Implicit,
             Transition::Explicit => pb::ConfChangeTransition::Explicit,
         });
+
         for (kind, id) in self.changes {
             let mut single = pb::ConfChangeSingle { node_id: id, ..pb::ConfChangeSingle::default() };
             single.set_change_type(match kind {
@@ -319,6 +323,7 @@ impl Change {
             });
             theirs.mut_changes().push(single);
         }
+
         if !self.names.is_empty() {
             theirs.context = postcard::to_allocvec(&self.names).map_err(|_postcard| Malformed)?.into();
         }

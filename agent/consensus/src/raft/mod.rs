@@ -114,12 +114,14 @@ impl Engine for Raft {
     fn step(&mut self, from: Peer, envelope: Envelope) -> Result<(), Refused> {
         let Content::Raft(message) = envelope.0 else { return Err(Refused::Malformed) };
         let message = message.into_engine(from.0, self.id).map_err(|codec::Malformed| Refused::Malformed)?;
+
         self.record_leader_commit(&message);
         let step = self.should_step(&message);
         if matches!(step, Err(Refused::Forgotten { .. })) && message.term > self.node.raft.term {
             // The log store was replaced by an older copy, which has lost the term as well as the entries.
             self.node.raft.become_follower(message.term, 0);
         }
+
         if matches!(step, Ok(true)) {
             // The remaining errors, such as a peer that is no longer a member, are nothing that the sender could fix.
             let _ = self.node.step(message);
@@ -130,6 +132,7 @@ impl Engine for Raft {
                 self.node.mut_store().trailing.record_progress(from, matched);
             }
         }
+
         self.overwrite_timeout();
         step.map(|_admitted| ())
     }

@@ -50,6 +50,7 @@ impl Raft {
         if id.0 == 0 {
             return Err(RecoverError::Id);
         }
+
         let handle = found.snapshot.as_ref().map(|snapshot| SnapshotHandle::decode(&snapshot.engine)).transpose();
         let handle = handle.map_err(|_malformed| RecoverError::Snapshot)?;
         let vote = found.vote.as_deref().map(Vote::decode).transpose().map_err(|_malformed| RecoverError::Vote)?;
@@ -58,11 +59,13 @@ impl Raft {
         let hard = hard_state(vote, base, entries.len() as u64)?;
         // A server that has just started in its cluster has not answered any peer yet.
         let restarted = !entries.is_empty() || vote.is_some();
+
         let mut log = covered(&found.trailing, base);
         log.extend(entries);
         let memory = MemoryStorage::new(hard.clone(), handle.clone(), log, Trailing::new(&config));
         let node = RawNode::new(&settings(id, base.0, &config), memory, &slog::Logger::root(slog::Discard, slog::o!()))
             .map_err(|_refused| RecoverError::Contradiction)?;
+
         let names = handle.iter().flat_map(|handle| handle.names.iter().copied()).collect();
         let mut raft = Self {
             id: id.0,
@@ -96,6 +99,7 @@ impl Raft {
             acceptance: None,
             leader_commit: 0,
         };
+
         raft.overwrite_timeout();
         raft.campaign_if_only_voter();
         raft.overwrite_timeout();

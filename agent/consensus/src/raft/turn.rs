@@ -16,20 +16,24 @@ impl Raft {
         if !self.node.has_ready() && !self.can_deliver() && self.compaction.is_none() {
             return None;
         }
+
         self.node.mut_store().free_forgotten();
         self.batch += 1;
         let mut turn = Ready { batch: Batch(self.batch), ..Ready::default() };
         let mut pending = PendingBatch { batch: self.batch, ..PendingBatch::default() };
+
         if self.node.has_ready() {
             self.take_ready(&mut turn, &mut pending);
         }
         self.deliver_committed(&mut turn);
         self.take_compaction(&mut turn);
         self.discard_old_records(&mut turn);
+
         if self.pending_batches.len() >= PENDING_BATCHES_MAX && turn.store.is_empty() && !turn.sync {
             // Heartbeats would pile up behind a full disk. What waits for it is dropped, as a network would.
             return Some(turn);
         }
+
         turn.then = pending.envelopes.len();
         pending.sync = turn.sync;
         pending.vote = self.written_vote;
@@ -48,6 +52,7 @@ impl Raft {
             turn.reads
                 .extend(self.own_read_request(&state.request_ctx).map(|request_id| (request_id, Index(state.index))));
         }
+
         if !ready.snapshot().is_empty() {
             pending.installed = Some(self.install(ready.snapshot(), turn));
         }
@@ -59,15 +64,18 @@ impl Raft {
             pending.bytes = records.iter().map(|(_, record)| record.len()).sum();
             turn.store.push(Write::Append(records));
         }
+
         if let Some(hard) = ready.hs() {
             self.node.mut_store().hard = hard.clone();
             self.write_vote(Vote::of(hard), turn);
         }
         turn.sync = ready.must_sync();
+
         let after_disk = ready.take_persisted_messages();
         let (now, then) = after_disk.into_iter().partition(|message| self.may_precede_disk(message));
         turn.now.extend(self.envelopes(now));
         pending.envelopes = self.envelopes(then);
+
         self.undelivered.extend(ready.take_committed_entries().into_iter().map(Delivery::Entry));
         pending.ready_number = Some(ready.number());
         self.node.advance_append_async(ready);
@@ -252,14 +260,17 @@ impl Raft {
         while self.pending_batches.front().is_some_and(|pending| pending.batch <= batch) {
             done.extend(self.pending_batches.pop_front());
         }
+
         if let Some(synced) = done.iter().rposition(|pending| pending.sync) {
             self.durable_vote = done[synced].vote;
         }
+
         self.unwritten_bytes -= done.iter().map(|pending| pending.bytes).sum::<usize>();
         let envelopes = done.iter_mut().flat_map(|pending| std::mem::take(&mut pending.envelopes)).collect();
         if let Some(ready_number) = done.iter().rev().find_map(|pending| pending.ready_number) {
             self.node.on_persist_ready(ready_number);
         }
+
         // The engine must learn here that a stored snapshot is applied, or a later election would stop the process. A
         // snapshot that is followed by another one on its way to the disk is skipped: the host only has the state of
         // the last one.

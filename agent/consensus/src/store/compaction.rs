@@ -88,6 +88,7 @@ impl LogStore {
     fn write_rows(&self, in_progress: &mut PartialSnapshot, budget: usize) -> Result<bool, redb::Error> {
         let mut transaction = self.database().begin_write()?;
         transaction.set_durability(redb::Durability::Immediate)?;
+
         let mut bytes = 0;
         let mut more = true;
         {
@@ -103,10 +104,12 @@ impl LogStore {
                 }
             }
         }
+
         if !more {
             let mut meta = transaction.open_table(META)?;
             put(&mut meta, row::SNAPSHOT, &record::encode_snapshot(&in_progress.snapshot, in_progress.count))?;
         }
+
         transaction.commit()?;
         Ok(more)
     }

@@ -59,8 +59,10 @@ pub fn log_segment(bytes: &[u8]) -> Verdict {
         }
         _ => return Err("no part of a segment".to_owned()),
     };
+
     let content = frame::scan(&segment, ORIGIN, 1).map_err(|damage| damage.to_string())?;
     assert!(content.length <= segment.len());
+
     let mut log = Vec::new();
     for (_, frame) in content.frames {
         let again = ORIGIN.add_header(0, &frame.encode()).expect("it was read from a frame");

@@ -291,6 +291,7 @@ impl LogStore {
         transaction.set_durability(durability)?;
         let segmented = self.segments.is_some();
         transaction.set_two_phase_commit(segmented || sync);
+
         {
             let mut meta = transaction.open_table(META)?;
             let mut log = transaction.open_table(LOG)?;
@@ -318,6 +319,7 @@ impl LogStore {
                 checkpoint::record(segments, &mut meta, &mut log)?;
             }
         }
+
         transaction.commit()?;
         Ok(())
     }

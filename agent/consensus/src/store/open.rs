@@ -301,6 +301,7 @@ impl LogStore {
         if !matches!(*format, [FORMAT | SEGMENTED_FORMAT]) {
             return Err(OpenError::Format { path: path(), found: format.first().copied().unwrap_or(0) });
         }
+
         let number = |bytes: &[u8]| bytes.try_into().ok().map(u64::from_le_bytes);
         let engine = self.meta(row::ENGINE)?.and_then(|bytes| number(&bytes)).filter(|id| *id != 0);
         let engine = EngineId(engine.ok_or_else(|| self.checksum_error("the engine id"))?);
@@ -308,6 +309,7 @@ impl LogStore {
         if stored != identity.node {
             return Err(OpenError::OtherNode { path: path(), stored, own: identity.node });
         }
+
         let snapshot = self.snapshot()?.map(|(snapshot, _chunks)| snapshot);
         let base = snapshot.as_ref().map_or(0, |snapshot| snapshot.index.0);
         self.engine = engine;
@@ -318,6 +320,7 @@ impl LogStore {
         if let Some(count) = log.iter().zip(1..).position(|((index, _), distance)| index - base != distance) {
             return Err(damaged(&self.path, format!("log record {} is missing", base + 1 + count as u64)));
         }
+
         let recovered = Recovered {
             engine,
             was_new: false,

@@ -43,11 +43,13 @@ impl<B: StorageBackend> StorageBackend for Overlay<B> {
         if end > self.len()? {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
+
         let (stored, added) = out.split_at_mut(position(self.inner.len()?, start, length));
         if !stored.is_empty() {
             self.inner.read(start, stored)?;
         }
         added.fill(0);
+
         for change in lock(&self.changes).iter() {
             match change {
                 Change::Write { offset, data } => {

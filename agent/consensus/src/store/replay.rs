@@ -46,6 +46,7 @@ impl LogStore {
         let reserved = self.meta(row::RESERVED)?.and_then(|row| manifest.decode_reserved(&row)).unwrap_or(0);
         let Manifest { first, mut lengths } = manifest;
         let synced = lengths.pop().unwrap_or_default();
+
         let mut extents = Extents::new(first);
         for length in lengths {
             let Segment { content, .. } = self.segment(extents.last(), length)?;
@@ -55,6 +56,7 @@ impl LogStore {
             apply(content, &mut extents, log);
             extents.seal();
         }
+
         let Segment { file, bytes, content } = self.segment(extents.last(), synced)?;
         let mut recent = content.frames.iter().rev().take_while(|(offset, _)| *offset as u64 >= synced).peekable();
         let tail = recent.peek().map(|(offset, _)| (*offset as u64, bytes[*offset..content.length].to_vec()));
@@ -63,6 +65,7 @@ impl LogStore {
         let origin = Origin { engine: self.engine, segment: extents.last() };
         let is_interrupted = (1..=content.provisional_bytes).contains(&discarded)
             || origin.lacks_sector(&bytes, content.length, reserved);
+
         apply(content, &mut extents, log);
         let leftovers = self.leftovers(first, extents.last())?;
         let file_length = bytes.len() as u64;
@@ -85,6 +88,7 @@ impl LogStore {
             Coverage::ProvisionalFrames => is_interrupted && (mark.segment, mark.end) <= (number, valid),
             Coverage::Uncertain => false,
         };
+
         let watermark = self.watermark();
         let what = if file_length < reserved && !ends_in_zeros {
             format!("it was cut from {reserved} to {file_length} bytes")
@@ -135,6 +139,7 @@ impl LogStore {
             file.sync_data()
         };
         repair().map_err(|cause| io_error(&self.segment_path(extents.last()), cause))?;
+
         for number in leftovers {
             let is_covered = number < extents.last();
             let removed =
@@ -142,12 +147,14 @@ impl LogStore {
             let removed = self.failures().record_unless_exhausted("remove", removed);
             removed.map_err(|cause| io_error(&self.segment_path(number), cause))?;
         }
+
         let mut segments = Segments::new(self.engine, self.failures().clone(), extents, file);
         segments.vote = vote;
         segments.changed = tail.is_some();
         segments.reserved = if file_length < reserved { 0 } else { reserved };
         self.segments = Some(segments);
         self.discarded = discarded;
+
         // The last frame may not have been acknowledged yet, and can be from now on.
         let written = self.write_watermark().and_then(|()| self.sync_watermark());
         self.has_failed = written.is_err();

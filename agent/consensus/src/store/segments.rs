@@ -191,6 +191,7 @@ impl Segments {
         if frame.vote.is_none() && frame.suffixes.is_empty() {
             return Ok(());
         }
+
         let origin = Origin { engine: self.engine, segment: self.extents.last() };
         let offset = self.extents.active.length;
         let bytes = origin.add_header(offset, &frame.encode()).ok_or(io::ErrorKind::FileTooLarge)?;
@@ -200,6 +201,7 @@ impl Segments {
             return Err(error);
         }
         self.failures.record("sync", self.file.sync_data())?;
+
         for suffix in &frame.suffixes {
             self.extents.add(suffix);
         }

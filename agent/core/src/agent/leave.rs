@@ -71,6 +71,7 @@ impl Agent {
             );
             return;
         }
+
         // The leader is about to remove this node from the catalog, and its tags with it.
         if now < leaving.started + TAGS_TIMEOUT && self.registry.awaits_tags() {
             return;
@@ -81,6 +82,7 @@ impl Agent {
             }
             tracing::warn!("no server has confirmed the leave, so this node may stay in the catalog as failed");
         }
+
         let may_transfer = now >= leaving.next_transfer;
         if may_transfer {
             leaving.next_transfer = now + TRANSFER_INTERVAL;

@@ -104,6 +104,7 @@ impl Brake {
         for id in unknown {
             self.note_absence(*id, true, now, unix_ms, store);
         }
+
         let changed = std::mem::take(&mut self.changed);
         for member in changed.iter().chain(unknown).filter_map(|id| members.get(*id)) {
             match member.status {

@@ -62,6 +62,7 @@ impl Claims {
             let claim = claim_of(member, cluster);
             let previous = self.confirmed.get(&member.id);
             let holds = |claim: &ServerClaim| member.id == me || previous.is_some_and(|(known, _)| known == claim);
+
             if let Some(claim) = claim.filter(holds) {
                 confirmed.insert(member.id, (claim, member.clone()));
                 filtered.push(member.clone());
@@ -72,6 +73,7 @@ impl Claims {
                 let first = || Pending { claim, member: member.clone(), probes: 0, due: now };
                 pending.insert(member.id, running.unwrap_or_else(first));
             }
+
             // A server may restart in place as a client agent.
             match previous.filter(|(_, known)| member.is_server() || member.address != known.address) {
                 Some((claim, known)) => {
@@ -86,6 +88,7 @@ impl Claims {
                 None => filtered.push(member.clone()),
             }
         }
+
         self.confirmed = confirmed;
         self.pending = pending;
         filtered

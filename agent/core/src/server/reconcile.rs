@@ -141,11 +141,13 @@ impl Reconciler {
         for (name, _) in self.unknown.iter().filter(|(_, node)| node.due.is_some_and(|due| due <= now)) {
             self.worklist.add_node(Arc::clone(name));
         }
+
         let slice = self.worklist.next_slice(&self.roster, store);
         let repeated = std::mem::take(&mut self.written);
         let members = slice.members.union(&repeated).filter_map(|id| self.roster.get(*id));
         let mut members = Vec::from_iter(members.cloned());
         members.sort_by(|a, b| (a.is_live(), &a.name).cmp(&(b.is_live(), &b.name)));
+
         let mut commands = Vec::new();
         for member in members {
             let Some(command) = self.member_write(&member, store, me) else { continue };
@@ -154,9 +156,11 @@ impl Reconciler {
                 self.written.insert(member.id);
             }
         }
+
         for name in slice.nodes {
             commands.extend(self.node_write(now, name, store, reap_after));
         }
+
         self.is_unfinished = !self.worklist.is_empty();
         self.due = self.unknown.values().filter_map(|node| node.due).min();
         commands
@@ -294,12 +298,14 @@ impl Reconciler {
         if is_registered || is_new || replaces_server {
             return live_member_write(member, store, &self.roster);
         }
+
         self.unregistered.insert(member.id);
         let former = by_id.filter(|node| is_renamed && store.is_agent(node));
         if let Some(node) = former.filter(|node| has_address_of(node, member)) {
             // As if it had left: the agent's token may not cover its former name.
             return Some(self.remove(node));
         }
+
         // The catalog refuses the agent's registration while a passing node has its name or ID.
         let predecessor =
             by_name.filter(|node| store.is_agent(node) && node.id.is_some_and(|id| !self.roster.is_live(id)));
@@ -344,6 +350,7 @@ impl Reconciler {
         let since = self.unknown.remove(&name).map_or(now, |node| node.since);
         let node = store.node(&name)?;
         let status = serf_health(store, &node.name);
+
         let is_server = |id| self.roster.get(id).is_some_and(|member| member.is_live() && member.is_server());
         let grace = if node.is_without_gossip() && !node.id.is_some_and(is_server) {
             if let Some(removal) = former_server_write(store, &node.name) {
@@ -366,6 +373,7 @@ impl Reconciler {
             }
             UNKNOWN_GRACE.min(reap_after)
         };
+
         let is_critical = status == Some(Status::Critical);
         let due = if is_critical { self.removal_time(now, node, store, since, reap_after) } else { since + grace };
         self.unknown.insert(name, UnknownNode { since, due: Some(due) });

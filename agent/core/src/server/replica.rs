@@ -455,6 +455,7 @@ impl Replica {
         if let Some(divergence) = self.divergence.take() {
             return Err(divergence);
         }
+
         self.fail_over(now, effects);
         loop {
             while let Some(ready) = self.engine.ready() {
@@ -470,12 +471,14 @@ impl Replica {
                 break;
             }
         }
+
         for (to, envelope) in self.notices.take_due(now) {
             effects.push(Effect::Envelope { to, address: self.address(to), envelope, state: None });
         }
         let due = self.deferred.take_due();
         self.write_to_disk(due, effects);
         self.received_states.clear();
+
         self.update_view(now);
         self.plan_sleep();
         self.fail_pending_writes(now);
@@ -509,6 +512,7 @@ impl Replica {
     /// Carries out one `Ready` of the engine: sends its messages, queues its writes, and applies what is committed.
     fn handle_ready(&mut self, mut ready: Ready, effects: &mut Vec<Effect>) -> Result<(), DivergenceError> {
         self.send(ready.now, effects);
+
         let mut state = None;
         for write in &ready.store {
             let (snapshot, found) = match write {
@@ -524,10 +528,12 @@ impl Replica {
             effects.extend(before.map(|(_, store)| Effect::Retire(store)));
             state = Some(store);
         }
+
         // With every synced batch, since a store that is reopened after a full disk has forgotten it.
         if ready.sync && self.store.feature_level() >= SEGMENTS_LEVEL {
             ready.store.push(Write::UseSegments);
         }
+
         // Each heartbeat yields an empty batch, which must not pile up. A later batch reports it as stored.
         let empty = ready.store.is_empty() && !ready.sync && ready.then == 0;
         let is_stored = empty && self.disk.is_idle() && self.deferred.is_empty();
@@ -537,6 +543,7 @@ impl Replica {
             let urgent = self.deferred.add(job, ready.then > 0);
             self.write_to_disk(urgent, effects);
         }
+
         let mut last_applied = None;
         for committed in ready.apply {
             last_applied = Some(committed.index());
@@ -545,6 +552,7 @@ impl Replica {
         if let Some(last_applied) = last_applied {
             self.engine.applied(last_applied);
         }
+
         for (request_id, index) in ready.reads {
             self.complete_read_index(request_id, index);
         }
@@ -680,8 +688,10 @@ impl Replica {
             self.view.heard = self.view.heard.max(complete);
             self.needs_publish |= behind;
         }
+
         let caught_up = self.view.caught_up || self.is_elected() || self.catch_up.done;
         let lease_until = self.lease.until(&self.status);
+
         // The engine names a silent leader until its election timeout, or for ever with a full disk. Requests must not
         // wait for that one.
         let is_heard =
@@ -693,11 +703,13 @@ impl Replica {
             let id = self.status.members.node(peer)?;
             self.peers.get(&id).filter(|peer| peer.engine.is_some()).map(|peer| Leader { id, rpc: peer.rpc })
         });
+
         let leading = self.settled();
         let view = &mut self.view;
         self.needs_publish |= (caught_up, leading, self.status.epoch) != (view.caught_up, view.leading, view.epoch)
             || lease_until != view.lease_until
             || leader != view.leader;
+
         if leading && !view.leading {
             // Its first entry was committed just now.
             view.heard = now;
@@ -708,6 +720,7 @@ impl Replica {
         {
             tracing::info!(payload = %peer.name, "New leader elected");
         }
+
         view.caught_up = caught_up;
         view.leading = leading;
         view.epoch = self.status.epoch;

@@ -28,6 +28,7 @@ impl Reports {
             return Vec::new();
         }
         self.next = Some(now + INTERVAL);
+
         let before = std::mem::take(&mut self.seen);
         let mut commands = Vec::new();
         for server in servers.iter().filter(|server| !server.name.is_empty()) {

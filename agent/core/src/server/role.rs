@@ -205,6 +205,7 @@ impl Role {
         mut rng: Rng,
         now: Instant,
     ) -> Result<Self, RoleStartError> {
+
         let engine = found.engine;
         let cluster = found.cluster;
         let me = Voter { engine, node: config.me };
@@ -213,6 +214,7 @@ impl Role {
         if let Some(cluster) = cluster {
             bootstrap.joined(cluster);
         }
+
         let replica = match cluster {
             Some(cluster) => {
                 config.algorithm.fits(cluster)?;
@@ -220,6 +222,7 @@ impl Role {
             }
             None => None,
         };
+
         Ok(Self {
             config,
             engine,
@@ -398,13 +401,16 @@ impl Role {
         }
         self.run_bootstrap(now, effects);
         self.save_initial_integrity(effects);
+
         let Some(replica) = &mut self.replica else { return Ok(()) };
         replica.timer(now);
         replica.finish(now, effects)?;
+
         self.add_missing_peers(now);
         self.verify(now, effects)?;
         self.watch_leader(now);
         self.store_hold(effects);
+
         let has_operations = !self.operations.is_empty();
         self.advance_operations(now, effects);
         if (self.raise_to_minimum(now) || has_operations)
@@ -412,6 +418,7 @@ impl Role {
         {
             replica.finish(now, effects)?;
         }
+
         let Some(replica) = &mut self.replica else { return Ok(()) };
         let settled = replica.settled();
         if replica.nodes_changed() {
@@ -424,9 +431,11 @@ impl Role {
             let delay = if self.reconciler.awaits_registration() { REGISTRATION_DELAY } else { SHORT_PASS_INTERVAL };
             self.next_pass = self.next_pass.min(now + delay);
         }
+
         if std::mem::take(&mut replica.has_clock_resumed) {
             self.next_pass = now;
         }
+
         if !settled {
             self.leadership = None;
         } else if self.leadership.is_none() {
@@ -435,6 +444,7 @@ impl Role {
             self.reconciler.restart(&self.servers, replica.store());
             self.update_brake(now);
         }
+
         if settled && now >= self.next_pass {
             self.run_leader_pass(now);
             if let Some(replica) = &mut self.replica {
@@ -444,6 +454,7 @@ impl Role {
             self.reconciler.discard_work();
             self.next_pass = now + SWEEP_INTERVAL;
         }
+
         self.report_server_states(now, effects)?;
         self.expire_sessions(now, effects)
     }

@@ -96,8 +96,10 @@ impl Own<'_> {
             ]
             .map(|(key, value)| (key.to_owned(), value.to_owned())),
         );
+
         tags.insert("id".to_owned(), self.id.to_string());
         tags.insert("build".to_owned(), format!("{CONSUL_LEVEL}:lictor-{VERSION}"));
+
         if let Some(server) = &self.server {
             let mut tell = |key: &str, value: String| tags.insert(key.to_owned(), value);
             tell("port", server.port.to_string());
@@ -123,6 +125,7 @@ impl Own<'_> {
                 tell("log_end", end.to_string());
             }
         }
+
         tags
     }
 }

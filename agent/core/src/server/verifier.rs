@@ -203,6 +203,7 @@ impl Verifier {
             digest_time_ms: self.schedule.time_ms.filter(|_| status.leading),
             digest: self.digest,
         };
+
         let members = status.members.all().map(|member| member.engine).filter(|id| *id != self.own_id);
         // A server that lags does not know all members, so it also reports to those that report to it.
         let others = self.peers.keys().copied().filter(|id| status.members.node(*id).is_none());

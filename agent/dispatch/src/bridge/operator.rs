@@ -131,6 +131,7 @@ async fn start<H: Host>(host: &H, store: &Store, mut connection: Connection) -> 
         _ if store.replication().is_some() => return Err(BridgeError::Secondary),
         _ => {}
     }
+
     let known = current.as_ref().map_or(&[][..], Consul::addresses);
     let mut result = Err(BridgeError::Addresses);
     for address in connection.addresses.iter().filter(|_| connection.addresses.len() <= ADDRESSES_MAX) {
@@ -144,6 +145,7 @@ async fn start<H: Host>(host: &H, store: &Store, mut connection: Connection) -> 
         }
     }
     connection.index = result?;
+
     let set = BridgeCommand::Set(phase, serde_json::json!(connection).to_string().into());
     Ok(Command::Bridge(store.bridge().map(|bridge| bridge.index()), set))
 }
@@ -153,9 +155,11 @@ async fn verify_server<H: Host>(host: &H, connection: Connection, is_running: bo
     let datacenter = &host.facts().config.datacenter;
     let address = lictor_base::redact::url(&connection.addresses.concat());
     let failed = |error| BridgeError::Consul(address.clone(), error);
+
     let link = Link::default();
     let consul = Consul::trial(host, connection, &link).ok_or(BridgeError::NotRunning)?;
     consul.verify_access().await.map_err(failed)?;
+
     // The address must be a server's: a client agent filters its member list by cached permissions.
     let mut agent = consul.get("agent/self", 0).await;
     if matches!(agent, Err(ConsulError::Token)) {
@@ -163,11 +167,13 @@ async fn verify_server<H: Host>(host: &H, connection: Connection, is_running: bo
         agent = consul.get("agent/self", 0).await;
     }
     let (agent, _) = agent.map_err(failed)?;
+
     let (leader, _) = consul.get("status/leader", 0).await.map_err(failed)?;
     let is_own = host.view().leader.as_ref().is_some_and(|own| leader == own.rpc.to_string());
     if agent["Config"]["Server"] != true || agent["Config"]["Datacenter"] != **datacenter || is_own {
         return Err(BridgeError::NoServer(address, datacenter.clone()));
     }
+
     let limit_min = Link::limit_min(servers::addresses(host).len());
     match connection_limit(&agent) {
         Some(limit) if limit < limit_min && !is_running => Err(BridgeError::Limit(address, limit, limit_min)),

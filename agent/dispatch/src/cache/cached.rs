@@ -34,12 +34,14 @@ async fn serve<H: Host>(host: &H, request: &RequestContext<'_>, read: &Cacheable
     let wait = Wait::of(host, request);
     let client_index = wait.map(|wait| wait.index);
     let is_new = |reply: &Reply| client_index.is_none() || reply.index() > client_index;
+
     loop {
         if (wait.is_none() || read.limits.is_cached)
             && let Some(reply) = read.current().filter(is_new)
         {
             return Attempt::Done(reply);
         }
+
         let timeout = async {
             // A blocking query is expected to be slow, so it has no such timeout.
             let fallback_size = if wait.is_none() { read.fallback_size() } else { None };
@@ -55,6 +57,7 @@ async fn serve<H: Host>(host: &H, request: &RequestContext<'_>, read: &Cacheable
             }
             failure => failure,
         };
+
         let is_usable = |last: &Reply| is_new(last) || (read.limits.is_cached && last.index() == client_index);
         let Some(last) = read.last().filter(is_usable) else { return failure };
         match wait.filter(|wait| !is_new(&last) && host.now() < wait.until) {

@@ -163,12 +163,14 @@ impl<'a, H: Host> DnsLookup<'a, H> {
                 Decision::Fail => self.client_rows(scope, None).map(Some).ok_or(Unavailable),
             };
         }
+
         let view = host.view();
         let now = host.now();
         // A server that lags behind the leader uses rows that it has recently fetched from there.
         if view.leader_ahead(now).is_some() {
             return Ok(state.cache().recent(host, scope, max_age).map(|rows| self.with_own_rows(scope, rows.into())));
         }
+
         let age = view.age(now);
         if !view.caught_up || age > max_age {
             return Ok(None);

@@ -121,6 +121,7 @@ impl ClientCache {
             }
             guard => guard.ok(),
         };
+
         // Without stale reads, every query for a known name needs its own fetch.
         let is_known = self.lock().has_existed(scope) || (max_age.is_zero() && was_cached);
         let admission = if is_known { Admission::Exists } else { missing::admit(host, self, scope, max_age).await };
@@ -132,6 +133,7 @@ impl ClientCache {
             }
             Admission::Exists | Admission::Charged => self.try_servers(host, scope, max_age, newest).await,
         }
+
         let mut entries = self.lock();
         if admission == Admission::Charged && entries.has_existed(scope) {
             entries.fetches.refund(&fetch);
@@ -150,6 +152,7 @@ impl ClientCache {
         let own_write = self.lock().recent_write(host.now()).is_some();
         let may_subscribe = !max_age.is_zero() && self.lock().fetches.was_lost(scope);
         let max_age = if own_write { Duration::ZERO } else { max_age.min(OUTDATED_AFTER) };
+
         let token = &token;
         let request = |link: Link<'h, H>| async move {
             let server = link.server();
@@ -168,6 +171,7 @@ impl ClientCache {
             }
             response
         };
+
         let judge = |(update, rows): (Update, Store)| {
             servers::table(host).home.forget_failure();
             let age = update.stamp.age;
@@ -181,6 +185,7 @@ impl ClientCache {
                 Verdict::Next
             }
         };
+
         // Without a fresh view, the caller decides on `newest`.
         let _ = servers::send(host, Policy::read(Urgency::Caller), request, judge).await;
     }
@@ -202,16 +207,19 @@ impl ClientCache {
         if let Some(own) = own_coordinate(host) {
             rows.place(own);
         }
+
         let mut entries = self.lock();
         // The DNS token may have changed during the request.
         if !entries.is_for(token) {
             return None;
         }
+
         let scope = match &update.content {
             Content::Rows { scope, .. } | Content::Delta { scope, .. } => scope.clone(),
             _ => return entries.admit(update, rows, host.now()),
         };
         let view = entries.admit(update, rows, host.now())?;
+
         let permissions = entries.permissions().cloned();
         drop(entries);
         if let Some(permissions) = permissions

@@ -123,6 +123,7 @@ impl<'a, H: Host> CacheableRead<'a, H> {
         if call.method != Method::Get || !is_cacheable || options::blocking(host.facts(), call).is_err() {
             return None;
         }
+
         let is_near_client = route.pattern.template() == EXECUTE || call.params.get("near") == Some("_ip");
         let selects = |name: &str| SELECTORS.contains(&name) || (is_near_client && name == Params::FORWARDED_FOR);
         let params = call.params.iter().filter(|(name, _)| selects(name));
@@ -134,6 +135,7 @@ impl<'a, H: Host> CacheableRead<'a, H> {
             gzip: call.gzip,
             source: if is_near_client { call.source } else { None },
         };
+
         let limits = AgeLimits::of(call).ok()?;
         // Other reads update an existing entry too, so that a later stale read does not go back behind what they have
         // shown.
@@ -144,6 +146,7 @@ impl<'a, H: Host> CacheableRead<'a, H> {
     pub(crate) fn current(&self) -> Option<Reply> {
         let Self { host, limits, .. } = self;
         let acl = host.resolver().config();
+
         if let Some((scope, read)) = self.exact_view_read() {
             let rows = host.state().cache().live_rows(*host, &scope);
             if rows.is_none() && limits.is_cached && self.may_subscribe(&scope) {
@@ -152,9 +155,11 @@ impl<'a, H: Host> CacheableRead<'a, H> {
             let rows = rows.filter(|rows| rows.age < limits.normal())?;
             return Some(self.evaluate(read, &rows, true));
         }
+
         if !limits.is_cached {
             return None;
         }
+
         let (reply, age) = self.response()?;
         let refresh = entries(*host).refresh(&self.key);
         let own_write = entries(*host).recent_write(host.now());
@@ -163,6 +168,7 @@ impl<'a, H: Host> CacheableRead<'a, H> {
             Some(Refresh::Waiting) => limits.normal().min(refresh_wait(*host) + STALE),
             _ => limits.max_age?.min(limits.normal()),
         };
+
         let lacks_write = own_write.is_some_and(|written| age >= host.now().since(written));
         let is_current = age < max_age && !lacks_write && !(acl.enabled && age >= acl.ttl);
         is_current.then(|| self.with_age(reply, age, refresh != Some(Refresh::Failing)))
@@ -222,6 +228,7 @@ impl<'a, H: Host> CacheableRead<'a, H> {
         let meta = ResponseMeta::of(reply);
         // A blocking query is evaluated at its end.
         let evaluated = Wait::of(host, request).map_or(sent, |wait| host.now().min(wait.until).max(sent));
+
         let response = match meta.kind {
             ResponseKind::ClientError => return,
             ResponseKind::NotFound | ResponseKind::TokenError | ResponseKind::Denial => None,
@@ -247,6 +254,7 @@ impl<'a, H: Host> CacheableRead<'a, H> {
                 })
             }
         };
+
         if response.is_some() || !meta.is_outdated() {
             entries(host).admit_response(&self.key, response);
         }
@@ -318,6 +326,7 @@ impl<'a, H: Host> CacheableRead<'a, H> {
     /// The view that has all rows of this read.
     fn view_read(&self) -> Option<(Scope, Read)> {
         let Self { host, request, .. } = *self;
+
         let context = Context {
             view: &host.view(),
             local: &host.local(),
@@ -328,6 +337,7 @@ impl<'a, H: Host> CacheableRead<'a, H> {
             properties: request.route.properties,
         };
         let Ok(Plan::Read(read)) = (request.route.handler)(&context, request.call, &request.rest) else { return None };
+
         let (name, scope): (_, fn(String) -> Scope) = match &read.subject {
             Subject::Catalog(Query::HealthService { name, .. } | Query::ServiceNodes { name, .. }) => {
                 (name, Scope::Service)
@@ -339,6 +349,7 @@ impl<'a, H: Host> CacheableRead<'a, H> {
             }))) => (service, Scope::Connect),
             _ => return None,
         };
+
         // A view lacks the coordinates of other nodes, which `?near` needs.
         if request.call.params.has("near") || name.len() > NAME_MAX {
             return None;

@@ -84,12 +84,14 @@ pub(super) async fn fetch<H: Host>(
 ) -> Result<RemoteRows, WanError> {
     // Drops the rows of an earlier token.
     cache.token(host);
+
     let last = cache.lock().remote(&key, host.now());
     let is_charged = last.is_none() && !cache.lock().remote_fetches.is_running(&key);
     let charge = Fetch::Remote(key.clone());
     if is_charged && missing::wait_for_turn(host, cache, &charge).await == Admission::Refused {
         return Err(Unserved::Busy.into());
     }
+
     let validity = validity(host);
     let is_slow = last.as_ref().is_some_and(|(rows, _)| rows.duration > REFRESH_TIMEOUT);
     let may_be_stale = is_slow || !host.facts().config.server;
@@ -104,6 +106,7 @@ pub(super) async fn fetch<H: Host>(
         let node = cache.lock().remote_node(&key, host.now());
         node.filter(is_usable)
     });
+
     let timeout = match &stale {
         // No new fetch yet, so that this view occupies a slow link at most half of the time.
         Some((rows, age)) if is_slow && *age < rows.duration * 2 => {
@@ -113,6 +116,7 @@ pub(super) async fn fetch<H: Host>(
         Some(_) => REFRESH_TIMEOUT,
         None => PART_TIMEOUT,
     };
+
     let result = with_timeout(host, timeout, shared_result(host, cache, &key, max_age)).await;
     match result.unwrap_or_else(|| Err(Unserved::Unreachable.into())) {
         Ok(rows) => {
@@ -150,6 +154,7 @@ async fn shared_result<H: Host>(
 pub(crate) async fn complete<H: Host>(host: &H, cache: &ClientCache, fetch: Arc<RemoteFetch>) {
     let token = cache.token(host);
     let mut result = request(host, &fetch, &token, fetch.max_age).await;
+
     let last = cache.lock().remote(&fetch.key, host.now()).filter(|(rows, age)| rows.age_after(*age) <= fetch.max_age);
     if let Ok(rows) = &mut result
         && let Some((last, age)) = &last
@@ -158,6 +163,7 @@ pub(crate) async fn complete<H: Host>(host: &H, cache: &ClientCache, fetch: Arc<
         // A server that is cut off must not make them older.
         rows.source_age = rows.source_age.min(last.age_after(*age));
     }
+
     if let Some((last, _)) = last.filter(|(last, _)| result.as_ref().is_ok_and(|rows| rows.precedes(last))) {
         // A server is cut off, or the datacenter was rebuilt. Only its leader can tell which.
         result = request(host, &fetch, &token, Duration::ZERO).await.or_else(|error| match error {
@@ -165,6 +171,7 @@ pub(crate) async fn complete<H: Host>(host: &H, cache: &ClientCache, fetch: Arc<
             _ => Ok(RemoteRows { is_stale: true, ..last }),
         });
     }
+
     let mut entries = cache.lock();
     if !entries.is_for(&token) {
         result = Err(Unserved::Busy.into());

@@ -106,6 +106,7 @@ async fn stay_subscribed<H: Subscriber>(
             Either::Right((successor, _)) => connection = successor,
         }
     };
+
     let open = host.connections();
     let mut table = servers::table(host);
     table.home.subscription = SubscriptionState::Connecting;
@@ -233,12 +234,14 @@ async fn receive_updates<H: Subscriber>(
     let mut next_search = host.now();
     let mut heartbeats = HeartbeatReader::new(server);
     cache.lock().follow_another();
+
     let mut next_regular = host.now();
     // When the next heartbeat is due or, while one is in flight, when the server counts as failed.
     let mut in_flight = None;
     let mut deadline = host.now();
     let mut buffered = 0;
     let mut watches_due: Option<Instant> = None;
+
     while host.resolver().secret_for_dns() == token {
         let timing = servers::timing(host);
         if age < OUTDATED_AFTER {
@@ -250,11 +253,13 @@ async fn receive_updates<H: Subscriber>(
             }
             next_search = host.now() + forward::retry_delay(host, search_backoff.delay(&mut host.rng()));
         }
+
         watches_due.take_if(|due| *due <= host.now());
         let watches = if watches_due.is_some() { Vec::new() } else { cache.lock().watches(host.now()) };
         if !watches.is_empty() {
             stream.send(watches).await?;
         }
+
         let is_due = host.now() >= deadline;
         let heartbeat =
             if in_flight.is_none() { cache.lock().next_heartbeat(server, is_due, host.now()) } else { None };
@@ -270,12 +275,14 @@ async fn receive_updates<H: Subscriber>(
             }
             deadline = host.now() + SILENCE_MAX + timing.timeout_extension();
         }
+
         let wake = watches_due.map_or(deadline, |due| due.min(deadline));
         let interrupt = unless(cache.next_change(), sleep(host, wake.since(host.now())));
         let Some(response) = unless(interrupt, stream.receive()).await else { continue };
         if lineage(host) != cluster {
             break;
         }
+
         let (update, rows) = response?;
         buffered = stream.buffered();
         let request = update.request;
@@ -283,21 +290,25 @@ async fn receive_updates<H: Subscriber>(
         if matches!(update.content, Content::Rows { .. } | Content::Delta { .. }) {
             watches_due.get_or_insert_with(|| host.now() + host.rng().span(timing.watch_spread()));
         }
+
         // An early heartbeat is only for the cache, so that writes do not raise the rate of the other tasks.
         if in_flight == Some(request) && Instant(request) >= next_regular {
             heartbeats.read(host, &update);
             next_regular = Instant(request) + heartbeats.interval();
         }
+
         let update = heartbeats::for_cache(update);
         // The views are dropped then, and only the end of the subscription cancels their watches.
         let abandons_watches = update.content == Content::UnknownToken && !cache.lock().is_empty();
         cache.admit(host, &token, update, rows);
+
         if in_flight == Some(request) {
             in_flight = None;
             deadline = next_regular;
         } else if in_flight.is_some() {
             deadline = host.now() + SILENCE_MAX + timing.timeout_extension();
         }
+
         if abandons_watches || cache.lock().has_many_abandoned_watches() {
             break;
         }

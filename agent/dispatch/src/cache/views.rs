@@ -125,12 +125,14 @@ pub async fn subscription<H: Host>(
     let mut acl_index = host.view().store.acl().index();
     let mut pending = FuturesUnordered::new();
     let mut watches: HashMap<Scope, AbortHandle> = HashMap::new();
+
     while pending.len().max(watches.len()) <= WATCHES_MAX {
         let event = match select(pending.next(), pin!(stream.receive())).await {
             Either::Left((Some(response), _)) => Either::Left(response),
             Either::Left((None, request)) => Either::Right(request.await),
             Either::Right((request, _)) => Either::Right(request),
         };
+
         match event {
             Either::Right(Err(_)) => return,
             Either::Right(Ok(request)) => {
@@ -217,11 +219,13 @@ async fn next_change<H: Host>(
     let needs_ttl = acl.enabled && (subscription.is_none() || matches!(scope, Scope::Prepared(_)));
     // Watches that began together must not all end together.
     let timeout = if needs_ttl { acl.ttl.max(REEVALUATE_MIN) } else { REEVALUATE + host.rng().span(REEVALUATE) };
+
     let current_permissions = || authorize::permissions_for_scope(host, &host.view(), scope, token);
     while host.view().caught_up {
         let Ok(permissions) = current_permissions() else {
             return Some(Response::without_rows(host.view(), Content::Denied(scope.clone())));
         };
+
         let permissions_change = async {
             let Some(watches) = subscription else { return std::future::pending().await };
             watches.has_new_waiter.store(true, Ordering::Relaxed);
@@ -232,6 +236,7 @@ async fn next_change<H: Host>(
                 }
             }
         };
+
         let subject = Subject::View { scope: scope.clone(), known: *known };
         let found = wait(host, subject, known.unwrap_or_default().0, permissions.clone(), timeout);
         let found = match unless(permissions_change, found).await {
@@ -242,6 +247,7 @@ async fn next_change<H: Host>(
             Some(Err(_)) => return None,
             None => continue,
         };
+
         let view = found.view;
         let version = found.index.0;
         // The permissions may have changed during the wait.

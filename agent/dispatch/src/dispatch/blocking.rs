@@ -56,6 +56,7 @@ pub(super) async fn wait<H: Host>(
     // A direct client gets one early response when the leader is lost. If the view is already outdated when its query
     // arrives, the client has retried, and waits here.
     let waits_here = request.hops == 0 && host.view().is_outdated(host.now());
+
     loop {
         let ahead = host.view().leader_ahead(host.now()).filter(|_| is_replicated);
         if let Some(leader) = ahead
@@ -63,10 +64,12 @@ pub(super) async fn wait<H: Host>(
         {
             return Err(done);
         }
+
         let found = host.wait(read, until).await.map_err(wait_failure)?;
         if !is_replicated {
             return Ok(found);
         }
+
         let now = host.now();
         let index_has_fallen =
             found.index < blocking.min_index && blocking.min_index < found.view.store.restore_index();
@@ -76,6 +79,7 @@ pub(super) async fn wait<H: Host>(
             sleep(host, (request.begun + CATCH_UP_TIMEOUT).since(now)).await;
             continue;
         }
+
         // The hub ends waits early, without a change, when this server's view is outdated.
         let is_released = found.view.is_outdated(now) && found.index <= blocking.min_index && now < until;
         if read.consistency == Consistency::Stale {
@@ -86,6 +90,7 @@ pub(super) async fn wait<H: Host>(
             }
             return Ok(found);
         }
+
         match place_write(&found.view) {
             Placement::Here if is_released => {
                 consistent_view(host, found.view, read.consistency, now + CALL_TIMEOUT)

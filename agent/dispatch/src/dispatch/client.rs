@@ -65,12 +65,14 @@ async fn try_servers<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt
         }
         Verdict::Outdated
     };
+
     let federated = wan::prefer_federated(host, request.call);
     let policy = request.policy(federated.as_deref());
     let failure = match servers::send(host, policy, |link| forward_on(host, request, link), judge).await {
         Ok(reply) => return Attempt::Done(reply),
         Err(error) => failed_call(error),
     };
+
     // A server without a leader also returns a stale blocking query unserved, after it has accepted the token.
     let needs_leader = !request.call.params.has("stale") || Wait::of(host, request).is_some();
     let fallback = match failure {

@@ -167,10 +167,12 @@ async fn proxy<H: Host>(host: &H, request: &RequestContext<'_>, read: Read, requ
     let until = request.begun + read.blocking.map_or(Duration::ZERO, |blocking| blocking.wait);
     let datacenter = &host.facts().config.datacenter;
     let mut response = None;
+
     loop {
         let Some(registered) = host.local().services.get(id.as_str()).cloned() else {
             return wire::own_service(id, None, &read.encoding, datacenter).into();
         };
+
         let mut service = Service::clone(&registered);
         let mut watch = None;
         if let Some(mut proxy) = Proxy::of(&registered) {
@@ -200,6 +202,7 @@ async fn proxy<H: Host>(host: &H, request: &RequestContext<'_>, read: Read, requ
             service.proxy = proxy.to_json();
             watch = meta.index.filter(|_| meta.kind == ResponseKind::Success).map(|index| (path, params, index));
         }
+
         let hash = wire::content_hash(&service);
         if read.blocking.is_none_or(|blocking| blocking.min_index.0 != hash) || host.now() >= until {
             let encoded = wire::own_service(id, Some((&service, hash)), &read.encoding, datacenter);

@@ -44,6 +44,7 @@ async fn read_or_wait<H: Host>(host: &H, state: &State, read: &LeafRead) -> Repl
     let until = host.now() + read.blocking.map_or(Duration::ZERO, |blocking| blocking.wait);
     let mut is_hit = true;
     let mut gateway = GatewayWatch::start(host, read).await;
+
     loop {
         let (roots, new_roots) = state.leaves.roots();
         let cached = state.leaves.current(&read.service, roots, host.now(), host.unix_ms());
@@ -68,10 +69,12 @@ async fn read_or_wait<H: Host>(host: &H, state: &State, read: &LeafRead) -> Repl
                 },
             },
         };
+
         let now = host.now();
         if current.leaf.modify_index > min_index || now >= until {
             return response(&current, is_hit, now, read.pretty);
         }
+
         let is_current = || {
             state
                 .leaves
@@ -92,13 +95,16 @@ async fn issue<H: Host>(host: &H, read: &LeafRead, hosts: Hosts) -> Result<Cache
     let seen = host.now();
     let reply = next_response(host, ROOTS, "", &mut Cursor::new(RETRY)).await;
     let roots = RootsVersion { index: reply.index().filter(|_| reply.status == 200).ok_or(reply)?, seen };
+
     let key = host.generate_key().map_err(|error| Reply::text(500, error.to_string()))?;
     let request = signing_request(&read.service, &key.public, read.token.reveal());
     let (leaf, life) = read_signed(serve(host, &request).await.0)?;
+
     let issued = host.now();
     // Renewal is up to an eighth earlier, at random, so that agents that started together do not all renew at once.
     let renew_at = issued + life / 3 * 2 - host.rng().span(life / 12);
     let delay = host.rng().span(RENEWAL_SPREAD);
+
     let date = |text| wire::read_rfc3339(text).ok_or_else(|| Reply::text(500, "the leader's certificate has no dates"));
     let dates = date(&leaf.valid_after)?..date(&leaf.valid_before)?;
     Ok(CachedLeaf {

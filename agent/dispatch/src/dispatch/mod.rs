@@ -167,6 +167,7 @@ pub(crate) async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded, bat
     if batched && call.params.has("index") {
         return Answered::Unserved(Unserved::Busy);
     }
+
     let rewritten;
     let request = match routes::find(host.facts(), &call) {
         Found::Answer(reply) => return Answered::Reply(reply),
@@ -196,6 +197,7 @@ pub(crate) async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded, bat
             }
         }
     };
+
     if let Some(refusal) = request.over_rate(host) {
         return Answered::Reply(refusal);
     }
@@ -229,6 +231,7 @@ async fn dispatch<H: Host>(host: &H, request: &RequestContext<'_>) -> Result<Rep
         // A client agent tells the waiting callers apart only by the tokens that it has resolved.
         let _ = Box::pin(authorize::resolve(host, &host.view(), &request.secret)).await;
     }
+
     let blocks_until = Wait::of(host, request).map(|wait| wait.until);
     // The sender repeats a large read outside its batch, and has other sources for one that may be stale. A report is
     // followed by a newer one.
@@ -239,6 +242,7 @@ async fn dispatch<H: Host>(host: &H, request: &RequestContext<'_>) -> Result<Rep
     let attempt = || attempt(host, request);
     let result =
         retry(host, request.hops, request.operation(), Urgency::Caller, blocks_until, is_final, attempt).await?;
+
     let mut reply =
         result.map_or_else(outcome_unknown, |reply| answer::refused_read(reply, request.route, || host.view().applied));
     if reply.status == 500 && http::options::remote_datacenter(host.facts(), request.call).is_some() {
@@ -274,12 +278,14 @@ pub(crate) async fn execute<H: Host>(host: &H, view: Arc<View>, request: &Reques
     if request.route.has(Property::SharedPort) {
         return Box::pin(shared::execute(host, view, request, &caller)).await;
     }
+
     let plan = composite::with_options(host, request.plan(host, &view, &caller));
     match place(&plan, &view) {
         Placement::Here => {}
         Placement::There(leader) => return forward_to_leader(host, request, leader).await,
         Placement::Nowhere(reason) => return Attempt::Unserved(reason),
     }
+
     match plan {
         Plan::Answer(reply) => Attempt::Done(reply),
         Plan::Stream(source) => Attempt::Done(Reply::stream(source)),

@@ -31,9 +31,11 @@ pub(super) async fn read<H: Host>(
         Ok(view) => view,
         Err(reason) => return Attempt::Unserved(reason),
     };
+
     if let Err(refusal) = authorize::read(host, &view, &mut read, caller, request.route.permission).await {
         return Attempt::Done(refusal);
     }
+
     if let Some(blocking) = &mut read.blocking
         && read.subject.index_rises()
         && blocking.min_index > view.store.highest_index()
@@ -46,6 +48,7 @@ pub(super) async fn read<H: Host>(
             Err(attempt) => return attempt,
         }
     }
+
     let (found, cached) = match read.blocking {
         Some(blocking) => {
             // A waiting query must not keep an old catalog in memory.
@@ -78,6 +81,7 @@ pub(super) async fn read<H: Host>(
             }
         }
     };
+
     respond(host, &read, &found, cached, caller, request).await
 }
 
@@ -106,9 +110,11 @@ async fn respond<H: Host>(
     {
         return Attempt::Unserved(Unserved::NoLeader);
     }
+
     // A quorum has just confirmed the leader, even if that took longer than a lease lasts.
     freshness.known_leader |= read.blocking.is_none() && read.consistency != Consistency::Stale;
     let filtered = found.filtered && caller.hears_of_filters();
+
     let failover = match &read.subject {
         Subject::Catalog(Query::Execute(_)) if wan::federated(host).is_some() || wan::is_unjoined(host) => {
             Box::pin(rows::failover_response(host, &found.view, read, &request.secret)).await
@@ -120,6 +126,7 @@ async fn respond<H: Host>(
         Some((encoded, missing)) => with_missing(reply(encoded), missing.iter().map(String::as_str)),
         None => reply(&found.encoded),
     };
+
     let wants_cached = request.call.params.has("cached");
     // Shared results are dropped when the state changes, so their age is always zero.
     let age = is_shared.then_some(Duration::ZERO);

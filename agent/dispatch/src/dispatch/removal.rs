@@ -118,11 +118,13 @@ pub(super) async fn with_owners<H: Host>(host: &H, request: &RequestContext<'_>,
     if reply.status != 404 || request.route.pattern.template() != AT_AGENT || request.rest.is_empty() {
         return reply;
     }
+
     let path = format!("/v1/catalog/instances/{}", utf8_percent_encode(&request.rest, NON_ALPHANUMERIC));
     let found = with_timeout(host, LOOKUP_TIMEOUT, composite::get(host, request, &path, Params::parse("stale"))).await;
     let owners: Vec<Owner> = found.and_then(|found| serde_json::from_slice(&found.body).ok()).unwrap_or_default();
     let others = owners.iter().filter(|owner| !owner.node.eq_ignore_ascii_case(&host.facts().node_name));
     let names = Vec::from_iter(others.map(|owner| format!("{:?}", owner.node)));
+
     let nodes = match &names[..] {
         [] => return reply,
         [name] => format!("node {name}"),

@@ -102,6 +102,7 @@ enum Step {
 /// Restarts the TTLs that a command renews.
 fn renew_timers<H: Host>(host: &H, command: &Command) -> Step {
     let Some(change) = change_in(command) else { return Step::Write };
+
     let mut timeouts = observe(host);
     if let InstanceChange::Heartbeat(id, status, output) = change {
         return match () {
@@ -110,9 +111,11 @@ fn renew_timers<H: Host>(host: &H, command: &Command) -> Step {
             () => Step::Respond(Outcome::Done),
         };
     }
+
     if change.checks().iter().any(|check| timeouts.is_proposed(&check.id)) {
         return Step::Wait;
     }
+
     let store = &host.view().store;
     if let Err(refusal) = store.check_cost(command) {
         return Step::Respond(Outcome::Refused(refusal));

@@ -17,6 +17,7 @@ pub(crate) async fn respond<H: Host>(
     caller: &Caller,
     topic: WanTopic,
 ) -> Attempt<Reply> {
+
     let status = host.state().federation().status(host.now());
     let show = match topic {
         WanTopic::Keys => return keys::respond(host, request).await,
@@ -27,6 +28,7 @@ pub(crate) async fn respond<H: Host>(
         WanTopic::Coordinates => coordinate::wan_coordinates,
         WanTopic::Replication => wan::replication_status,
     };
+
     let view = host.view();
     let local = host.local();
     let context = Context {

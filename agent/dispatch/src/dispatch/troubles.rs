@@ -228,11 +228,13 @@ fn visibility_gaps(
             remedy,
         )];
     };
+
     let mut found = Vec::new();
     if meta.age >= OUTDATED_AGE {
         let output = "The server that responded has lost contact with the leader, so newer troubles are missing.";
         found.push(WireTrouble::of_visibility("outdated", "List outdated", output.to_owned(), ""));
     }
+
     // A client without a token does not learn whether anything is hidden, only that it may be.
     let reads_all = permissions.reads_all(Resource::Node) && permissions.reads_all(Resource::Service);
     let hidden = match who {

@@ -85,6 +85,7 @@ impl RetryState {
             *self =
                 Self { attempt_start, ..Self::starting(self.hops, self.operation, self.hold, self.blocks_until, now) };
         }
+
         self.tries += 1;
         let reason = match attempt {
             Attempt::Done(response) => return Decision::Done(response),
@@ -95,6 +96,7 @@ impl RetryState {
             }
             Attempt::Unserved(reason) => reason,
         };
+
         let is_held = now < self.hold_until && (self.hops == 0 || !self.hold.is_zero());
         // The hold time must not end with the first server, which may be the only one without a leader or a response.
         let needs_second_server =

@@ -78,20 +78,24 @@ pub(crate) async fn forward_on<H: Host>(
     let budget_ms = budget_ms(host, request.remote_deadline(host));
     let mut forwarded = Forwarded::of(request.call, &host.facts().node_name, request.hops + 1, budget_ms);
     forwarded.call.token.clone_from(&request.secret);
+
     let wait = Wait::of(host, request);
     if let Some(wait) = wait {
         wait.shorten(&mut forwarded.call, host.now());
     }
+
     let reply = match link.send(&forwarded, Duration::from_millis(budget_ms)).await? {
         Answered::Reply(reply) => reply,
         Answered::Unserved(reason) => return Err(reason.into()),
     };
+
     if wait.is_some_and(|wait| wait.is_cut_short(&reply, host.now())) {
         return Err(Unserved::NoLeader.into());
     }
     if request.operation() == Operation::Repeatable && reply.status == 500 && reply.body == outcome_unknown().body {
         return Err(RpcError::Lost);
     }
+
     if request.route.has(Property::ChangesDns) && !request.route.only_reads() {
         host.state().cache().lock().wrote(host.now());
     }

@@ -31,9 +31,11 @@ pub(crate) fn receive<H: Host>(host: &H, node: Option<&str>, is_trusted: bool, r
     if !view.leading || !view.caught_up {
         return Response::NotLeader;
     }
+
     let state = host.state();
     let node = node.map(folded).filter(|node| is_live(&host.local(), &view.store, node));
     let Some(node) = node else { return Response::NotReady };
+
     let caller = authorize::identify_locally(host, &view, report.token.reveal());
     let mut tally = state.monitoring().tally();
     tally.set_epoch(view.epoch);
@@ -101,6 +103,7 @@ pub(crate) fn list<H: Host>(host: &H, call: &Call, caller: &Caller) -> Reply {
         };
         is_named("node", &check.node) && has_service() && permissions.node_read(&check.node)
     };
+
     let mut tally = host.state().monitoring().tally();
     tally.set_epoch(view.epoch);
     if tally.has_monitors() || view.store.expects_monitors() {
@@ -108,10 +111,12 @@ pub(crate) fn list<H: Host>(host: &H, call: &Call, caller: &Caller) -> Reply {
     }
     let mut polls = tally.list(is_selected, host.now());
     drop(tally);
+
     for vote in polls.iter_mut().flat_map(|poll| &mut poll.votes) {
         let node = view.store.node(&vote.monitor).filter(|node| permissions.node_read(&node.name));
         vote.monitor = node.map(|node| node.name.to_string()).unwrap_or_default();
     }
+
     let reply = Reply::json(http::wire::shown(&polls, http::pretty(host.facts(), call)));
     if permissions.left_out() && caller.hears_of_filters() { reply.with(FILTERED, "true") } else { reply }
 }

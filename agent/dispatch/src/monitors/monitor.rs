@@ -68,6 +68,7 @@ async fn report<H: Host>(host: &H, state: &State, config: &MonitorConfig) {
     let worker = || state.monitoring().worker();
     let mut refusal = None;
     let zone = host.facts().config.locality.as_ref().map(|place| format!("{}/{}", place.region, place.zone));
+
     loop {
         let next = host.now() + REPORT_INTERVAL;
         let token = host.resolver().secret_for(config.token().reveal()).into();
@@ -76,6 +77,7 @@ async fn report<H: Host>(host: &H, state: &State, config: &MonitorConfig) {
             zone: zone.as_deref().unwrap_or_default().trim_matches('/').to_owned(),
             ..worker().report(host.now())
         };
+
         let response = send(host, report).await;
         let is_accepted = matches!(response, Response::Accepted(_));
         match response {
@@ -89,10 +91,12 @@ async fn report<H: Host>(host: &H, state: &State, config: &MonitorConfig) {
             }
             Response::NotLeader | Response::NotReady => worker().resend(),
         }
+
         let token = refusal
             .iter()
             .map(|cause| Condition::new(ConditionKind::MonitorToken, format!("acl.tokens.monitor: {cause}")));
         state.conditions().set(Source::Monitor, token.chain(worker().checks.conditions()), host.now());
+
         while host.now() < next {
             sleep(host, TICK).await;
             if is_accepted && worker().is_urgent() {

@@ -26,6 +26,7 @@ pub(crate) fn respond<H: Host>(host: &H, request: &RequestContext<'_>, caller: &
     if !view.leading {
         return Attempt::Unserved(Unserved::NoLeader);
     }
+
     let state = host.state();
     let tally = || {
         let mut tally = state.monitoring().tally();
@@ -35,6 +36,7 @@ pub(crate) fn respond<H: Host>(host: &H, request: &RequestContext<'_>, caller: &
     if request.route.only_reads() {
         return Attempt::Done(list(host, &view.store, &tally(), request.call, caller));
     }
+
     let record = || {
         let report = reports::parse(request.call)?;
         let permitted = caller.may.ask(Access::Read, Resource::Service, &report.service);
@@ -60,6 +62,7 @@ pub(crate) fn respond<H: Host>(host: &H, request: &RequestContext<'_>, caller: &
 
 fn list<H: Host>(host: &H, store: &Store, tally: &Tally, call: &Call, caller: &Caller) -> Reply {
     let permissions = RecordingAuthorizer::new(&caller.may);
+
     let selected: Option<BTreeSet<_>> = call
         .params
         .get("service")
@@ -73,6 +76,7 @@ fn list<H: Host>(host: &H, store: &Store, tally: &Tally, call: &Call, caller: &C
             && permissions.service_read(&check.service_name)
             && permissions.node_read(&check.node)
     };
+
     let mut sizes = BTreeMap::new();
     let trouble = |(target, description): (&Target, String)| {
         let check = target.check();
@@ -82,9 +86,11 @@ fn list<H: Host>(host: &H, store: &Store, tally: &Tally, call: &Call, caller: &C
         let instance = store.service(&check.node, &check.service_id)?;
         Some(WireTrouble::of_callers(store.node(&check.node)?, instance, size, &description))
     };
+
     let mut failures = tally.callers.failures(is_selected, host.now());
     let mut troubles = Vec::from_iter(failures.by_ref().take(LISTED_MAX).filter_map(trouble));
     troubles.sort_by(|trouble, other| (&trouble.service, &trouble.instances).cmp(&(&other.service, &other.instances)));
+
     if failures.next().is_some() {
         let output = format!("More than {LISTED_MAX} instances fail for their callers.");
         troubles.push(WireTrouble::of_visibility(
@@ -94,6 +100,7 @@ fn list<H: Host>(host: &H, store: &Store, tally: &Tally, call: &Call, caller: &C
             "Run `lictor check votes`.",
         ));
     }
+
     let reply = Reply::json(http::wire::shown(&troubles, http::pretty(host.facts(), call)));
     if permissions.left_out() && caller.hears_of_filters() { reply.with(FILTERED, "true") } else { reply }
 }

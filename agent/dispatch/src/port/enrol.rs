@@ -116,15 +116,18 @@ pub fn issuer<H: Host>(
     if request.datacenter != config.datacenter {
         return Err(EnrolmentError::Elsewhere);
     }
+
     let authority = view.store.signer().filter(|_| view.caught_up).ok_or(Unserved::NotCaughtUp)?;
     // Its root may have been replaced by a restore, and the agent's token deleted.
     if view.is_outdated(host.now()) {
         return Err(Unserved::NoLeader.into());
     }
+
     authorize_node_write(host, &view, &request.token, &request.node)
         .map_err(|error| EnrolmentError::Denied(error.to_string()))?;
     let acl = view.store.acl();
     let token = acl.token_by(&digest(&request.token)).filter(|token| token.accessor != Token::ANONYMOUS);
+
     // Without `allow_tls`, neither the default policy nor the anonymous token is a credential.
     let has_rule = |token: &Arc<Token>| {
         acl.rights(&token.grants, &config.datacenter, false).allows(Access::Write, Resource::Node, &request.node)
@@ -132,6 +135,7 @@ pub fn issuer<H: Host>(
     if !config.tls.auto_encrypt.give && !token.is_some_and(has_rule) {
         return Err(EnrolmentError::NoCredential(request.node.clone()));
     }
+
     // Operators rotate the tokens that they made, which must not cut agents off.
     let token =
         token.filter(|token| tokens::is_from_enrolment(&view.store, token)).map(|token| TokenBinding::new(token));
@@ -151,18 +155,21 @@ pub async fn settings_for<H: Host>(
     if request.datacenter != config.datacenter {
         return Err(EnrolmentError::Elsewhere);
     }
+
     let credentials = match InvitationKind::of(&request.token) {
         Some(kind) if kind.is_stored() => stored::redeem(host, request, machine).await,
         _ => redeem_jwt(host, authorization, request, machine).await,
     };
     let Credentials { tokens, name, has_gossip_key } =
         credentials.inspect_err(|error| report_refusal(host, request, machine, error))?;
+
     let key = if has_gossip_key { key } else { None };
     let down_policy = match config.acl.down {
         DownPolicy::ExtendCache => "extend-cache",
         DownPolicy::Deny => "deny",
         DownPolicy::Allow => "allow",
     };
+
     let local = host.local();
     let members = local.members.iter().filter(|member| member.status == MemberStatus::Alive && member.is_server());
     let mut settings = json!({
@@ -183,6 +190,7 @@ pub async fn settings_for<H: Host>(
             "tokens": {"agent": tokens.agent().reveal(), "dns": tokens.dns().map_or("", Secret::reveal)},
         },
     });
+
     if !has_gossip_key {
         settings["disable_gossip"] = true.into();
         settings["retry_join"] = json!([]);

@@ -100,11 +100,13 @@ fn added_tokens<H: Host>(host: &H, store: &Store, origin: &Origin, rows: Option<
     let Some(rows) = rows else {
         return Some("the former tokens could not be listed, so deleted ones may have returned".to_owned());
     };
+
     let config = &host.facts().config;
     let present: BTreeSet<_> = rows.iter().map(|row| row.accessor).collect();
     let saved =
         store.acl().tokens().filter(|token| token.accessor != Token::ANONYMOUS && !token.has_expired(host.unix_ms()));
     let (common, mut added): (Vec<_>, _) = saved.partition(|token| present.contains(&token.accessor));
+
     // Older backups and clusters lack identities, so a common token is evidence too, unless it is the primary's.
     let copies_tokens = wan::primary(config, store) != config.datacenter;
     let subject = if origin.is_own || common.iter().any(|token| token.local || !copies_tokens) {

@@ -37,11 +37,13 @@ pub(super) async fn submit<H: Host>(
             }));
         }
     };
+
     // The steps of a restore are not rate limited: they are one request of its client, and cannot resume.
     if !matches!(command, Command::Restore(_)) && host.over_rate(Operation::Write).is_some() {
         sleep(host, admission::REFUSAL_DELAY).await;
         return Submitted::Unserved(Unserved::Busy);
     }
+
     let node = admission::node_of(&command).map(|node| node.as_str());
     // The only transaction here is a leave, which withdraws instances.
     let class = if matches!(command, Command::Txn(_)) { Class::Health } else { admission::class_of_command(&command) };
@@ -52,6 +54,7 @@ pub(super) async fn submit<H: Host>(
     if host.state().pause.has_backlog(host.now()) {
         return Submitted::Unserved(Unserved::NotCaughtUp);
     }
+
     let submitted = submit_forwarded(host, Submission { command, ..submission }).await;
     report_taken_id(host, &submitted);
     submitted
@@ -93,6 +96,7 @@ fn validate(command: Command, size: usize, connection: &PeerConnection) -> Resul
         // Clients' writes arrive as HTTP requests, whose handlers validate them.
         _ => return Err(PortError::Command),
     };
+
     if matches!(command, Command::Conditions { .. }) && size > CONDITIONS_MAX {
         return Err(PortError::TooLarge { command: CONDITIONS_MAX, name: NAME_MAX });
     }
@@ -100,6 +104,7 @@ fn validate(command: Command, size: usize, connection: &PeerConnection) -> Resul
     if size + node.len() * names.len() > COMMAND_MAX || names.iter().chain([&node]).any(|name| name.len() > NAME_MAX) {
         return Err(PortError::TooLarge { command: COMMAND_MAX, name: NAME_MAX });
     }
+
     connection.require_node(node)?;
     Ok(match command {
         Command::Register(register) => Command::Register(Box::new(registration::complete(*register)?)),

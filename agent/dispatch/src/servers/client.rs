@@ -40,6 +40,7 @@ pub async fn send<'a, H: Host, R, T, F: Future<Output = Result<R, RpcError>>>(
     // The attempts at silent servers go on, since the next server may fail too.
     let mut attempts = Vec::new();
     let mut current: Option<Choice> = None;
+
     loop {
         if current.is_none() {
             if let Some(choice) = round.next().await {
@@ -51,12 +52,14 @@ pub async fn send<'a, H: Host, R, T, F: Future<Output = Result<R, RpcError>>>(
                 return Err(round.error);
             }
         }
+
         let Some((choice, sent, result)) = unless(overdue(host, &policy, current), take_first(&mut attempts)).await
         else {
             current = None;
             round.note_silence();
             continue;
         };
+
         current.take_if(|current| current.key == choice.key);
         match result.map(&mut judge) {
             Ok(Verdict::Accept(response)) => {

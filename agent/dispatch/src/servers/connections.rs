@@ -45,6 +45,7 @@ pub(super) fn note_use<H: Host>(host: &H, policy: &Policy<'_>, used: ConnectionK
     if !policy.avoids_handshakes() || host.facts().config.server {
         return;
     }
+
     let servers = host.state().servers();
     let best = match policy.prefer {
         Prefer::Leader => {
@@ -53,12 +54,14 @@ pub(super) fn note_use<H: Host>(host: &H, policy: &Policy<'_>, used: ConnectionK
         }
         _ => used.server,
     };
+
     let is_application = policy.traffic == Traffic::Application;
     let is_indirect = best != used.server;
     let is_unbatched = is_application && used.kind == ConnectionKind::Shared;
     if !is_indirect && !is_unbatched {
         return;
     }
+
     let now = host.now();
     let mut demand = lock(&servers.demand);
     if now.since(demand.since) >= Duration::from_secs(1) {
@@ -68,6 +71,7 @@ pub(super) fn note_use<H: Host>(host: &H, policy: &Policy<'_>, used: ConnectionK
     demand.count += 1;
     let is_frequent = demand.count > RATE_MAX;
     drop(demand);
+
     // A follower that fails or is overloaded costs an application's request its result or its time, except a renewal.
     let is_wanted = is_frequent || (is_application && is_indirect && policy.operation != Operation::Repeatable);
     if is_wanted && servers.lock().contains(best) {

@@ -105,17 +105,20 @@ impl<'a, H: Host> Link<'a, H> {
         let mut record = |observation| table.record(to.server, observation, now);
         let RpcResponse { leader, retry_after, body } =
             result.unwrap_or_else(|error| RpcResponse { leader: None, retry_after: None, body: Err(error) });
+
         if !was_open && body != Err(RpcError::NotSent) {
             record(Observation::Connection);
         }
         if let Some(delay) = retry_after {
             record(Observation::RetryAfter(delay));
         }
+
         match &body {
             Err(RpcError::NotSent) if !was_open => record(Observation::DialFailure),
             Err(RpcError::NotSent | RpcError::Lost) => record(Observation::Problem(Problem::Silent)),
             _ => record(Observation::Arrival(to.kind)),
         }
+
         if body.is_ok() {
             record(Observation::Response { leader });
         }

@@ -58,11 +58,13 @@ pub(super) async fn silence<H: Host>(host: &H, choice: Choice) {
         sleep(host, delay).await;
         waited += delay;
         delay = DELAY_MAX.min(delay * 2);
+
         // A server that knows that it has no leader would have returned the request by now.
         let needs_leader = waited > SERVER_HOLD && !table(host).is_confirmed_since(server, host.now() - SERVER_HOLD);
         if !needs_leader && is_receiving(host, choice.key, sent, host.now() - DELAY) {
             continue;
         }
+
         let timeout = table(host).silence_max();
         // Boxed, since most requests need no probe.
         match Box::pin(probe(&Link::new(host, choice, Urgency::Caller), timeout)).await {

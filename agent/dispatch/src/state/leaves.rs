@@ -141,14 +141,17 @@ impl LeafCache {
         let now = new.issued;
         let mut backoff = leaves.get(&name).and_then(|old| old.retry).map_or(RENEWAL_BACKOFF, |(_, backoff)| backoff);
         let retry = (!new.is_fresh_at(unix_ms)).then(|| (now + backoff.delay(rng), backoff));
+
         if let Some(Entry { cached: old, .. }) = leaves.get(&name) {
             let is_alike = old.roots.index == new.roots.index && old.hosts == new.hosts;
             if is_alike && new.roots.seen < old.issued {
                 return Arc::clone(old);
             }
+
             let index = new.leaf.modify_index.max(old.leaf.modify_index + 1);
             new.leaf.create_index = index;
             new.leaf.modify_index = index;
+
             let is_sooner = unix_ms < old.dates.end && old.dates.start <= new.dates.start;
             let is_better = (is_sooner || old.dates.contains(&unix_ms))
                 && !new.dates.contains(&unix_ms)
@@ -170,6 +173,7 @@ impl LeafCache {
                 leaves.remove(&name);
             }
         }
+
         let cached = Arc::new(new);
         let problem = retry.map(|_| "the leader signs with another date".to_owned());
         leaves.insert(name, Entry { cached: Arc::clone(&cached), used: now, retry, problem });

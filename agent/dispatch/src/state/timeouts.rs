@@ -215,6 +215,7 @@ impl Timeouts {
         let mut failures = std::mem::take(&mut self.failures);
         let mut successes = BTreeMap::new();
         let mut decisions = Vec::new();
+
         for (key, failure) in &mut failures {
             let check = Arc::clone(&failure.check);
             let Some(limit) = removal_limit(store, &check, default_limit) else {
@@ -222,6 +223,7 @@ impl Timeouts {
                 failure.since = now;
                 continue;
             };
+
             let witnesses = (check.service_name.folded(), self.ttls.contains_key(key));
             let success = *successes
                 .entry(witnesses)
@@ -231,11 +233,13 @@ impl Timeouts {
             failure.confirmed = is_confirmed.then(|| failure.confirmed.unwrap_or(now));
             let recovery = RECOVERY.max(self.ttls.get(key).map_or(check.interval, |ttl| ttl.span));
             let has_had_time = failure.confirmed.is_some_and(|since| now.since(since) >= recovery);
+
             let age = now.since(failure.since);
             if age >= limit && !is_protected && (has_had_time || age >= UNCONFIRMED_FAILURE_MAX) {
                 decisions.push((check.id.clone(), check.modify_index, Timeout::Removal));
             }
         }
+
         self.failures = failures;
         decisions.truncate(BATCH_MAX);
         self.proposed.extend(decisions.iter().map(|(check, ..)| check.folded()));

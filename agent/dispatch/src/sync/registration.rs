@@ -38,6 +38,7 @@ pub async fn run<H: Host>(host: &H, dependencies: &Dependencies) {
     let mut first_poll = None;
     let mut is_new = true;
     let mut known_change = None;
+
     loop {
         let leadership = host.leadership();
         let (requested, registration) = match state.servers().heartbeat().filter(|heartbeat| is_alive(heartbeat.server))
@@ -45,6 +46,7 @@ pub async fn run<H: Host>(host: &H, dependencies: &Dependencies) {
             Some(Heartbeat { requested, registration, .. }) => (requested, Some(registration)),
             None => (host.now(), poll(host, &position).await),
         };
+
         state.is_examination_due.fetch_or(registration.is_none(), Relaxed);
         if let Some(Registration { stamp, node: created }) = registration {
             let relation = position.advance(&stamp, requested, host.now());
@@ -53,6 +55,7 @@ pub async fn run<H: Host>(host: &H, dependencies: &Dependencies) {
                 host.resolver().invalidate(requested - stamp.age);
                 state.cache().lock().clear_responses();
             }
+
             let is_newest = relation != Relation::Superseded && stamp.index == Some(position.index());
             let previous = node;
             // A removal counts too: where gossip is not trusted, the leader does not create the node again.
@@ -63,17 +66,20 @@ pub async fn run<H: Host>(host: &H, dependencies: &Dependencies) {
             let is_overdue = is_newest && requested.since(*first_poll.get_or_insert(requested)) >= FIRST_SYNC_TIME;
             let is_missing = is_overdue && is_new && node.is_none();
             is_new &= !is_overdue;
+
             if replaced || recreated || is_missing {
                 state.is_examination_due.store(true, Relaxed);
                 dependencies.resend(host.now());
                 host.act(AgentAction::Resync, host.now() + READ_TIMEOUT).await;
             }
         }
+
         let change = last_change(host);
         if change.is_some() && change != known_change && !has_twin(host) {
             known_change = change;
             host.act(AgentAction::Resync, host.now() + READ_TIMEOUT).await;
         }
+
         unless(host.pause(servers::timing(host).poll_interval(), leadership), state.servers().new_heartbeat.notified())
             .await;
     }
@@ -99,6 +105,7 @@ async fn poll<H: Host>(host: &H, position: &Position) -> Option<Registration> {
         set_responding(Vec::new());
         return views::registration(host, Some(&host.facts().node_name)).ok();
     }
+
     let is_current = |registration: &Registration| registration.stamp.age < OUTDATED_AFTER;
     let failed = failed_servers(host);
     let mut live = servers::addresses(host);
@@ -111,6 +118,7 @@ async fn poll<H: Host>(host: &H, position: &Position) -> Option<Registration> {
         set_responding(Vec::new());
         return Some(registration);
     }
+
     // Perhaps only gossip is cut off. But another cluster may have these addresses by now.
     let probe = async |server: &SocketAddr| {
         let response = Link::background(host, *server).registration(READ_TIMEOUT).await.ok()?;

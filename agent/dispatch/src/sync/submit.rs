@@ -94,6 +94,7 @@ async fn submit_once<H: Host>(
         Ok(target) => target,
         Err(reason) => return Attempt::Unserved(reason),
     };
+
     // Even a repeatable command goes to one server at a time, or a late copy could undo a newer command.
     let mut policy = Policy {
         prefer: Prefer::Leader,
@@ -107,6 +108,7 @@ async fn submit_once<H: Host>(
         policy = Policy::read(urgency);
         deadline = host.now() + COORDINATE_TIMEOUT;
     }
+
     let token = match submitter {
         Submitter::Leader => String::new(),
         Submitter::Token(token) => token.to_owned(),

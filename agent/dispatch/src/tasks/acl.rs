@@ -44,6 +44,7 @@ async fn delete_expired<H: Host>(host: &H) {
     if tokens.is_empty() && invitations.is_empty() {
         return;
     }
+
     let confirmed_ms = date::confirmed_ms(host).await;
     let is_alone = host.view().servers.len() == 1;
     let is_due = |created_ms: u64, expires_ms: Option<u64>| match confirmed_ms {
@@ -51,6 +52,7 @@ async fn delete_expired<H: Host>(host: &H) {
         // A single server has measured the whole life of a recent row on its boot clock.
         None => is_alone && created_ms >= steady_since_ms,
     };
+
     let write = |command| host.write(command, host.now() + CALL_TIMEOUT);
     for batch in tokens.chunks(DELETIONS_MAX) {
         // The token may have been replaced meanwhile by another with the same accessor.
@@ -60,6 +62,7 @@ async fn delete_expired<H: Host>(host: &H) {
         let writes: Vec<_> = due.filter(is_stored).map(delete).collect();
         join_all(writes).await;
     }
+
     for invitation in invitations {
         if is_due(invitation.created_ms(), invitation.expires_ms()) {
             let _ = write(Command::Enrolment(EnrolmentCommand::Expire(invitation.id()))).await;

@@ -39,6 +39,7 @@ impl Announcement {
         if tag == self.tag {
             return;
         }
+
         // Servers are few, and so are the agents that already have a tag.
         if self.tag.is_empty() && !host.facts().config.server && may_flood(&tag, host.local().members.len()) {
             if is_common(&host.local().members, &tag) {
@@ -54,6 +55,7 @@ impl Announcement {
                 return;
             }
         }
+
         if perform(host, AgentAction::AnnounceConditions(tag.clone()), TIMEOUT).await {
             self.tag = tag;
         }

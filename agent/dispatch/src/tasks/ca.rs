@@ -57,11 +57,13 @@ async fn expiry<H: Host>(host: &H, settings: Option<&CaSettings>) -> Option<Mesh
     let root = view.store.authority()?;
     let rotation = view.store.rotation().cloned().unwrap_or_default();
     let has_ended = |now_ms| rotation.retired.iter().any(|retired| retired.until_ms <= now_ms);
+
     if has_ended(host.unix_ms())
         && let Some(now_ms) = date::confirmed_ms(host).await.filter(|now_ms| has_ended(*now_ms))
     {
         return Some(MeshCommand::PruneRoots { now_ms });
     }
+
     let config = if view.store.rotation().is_some() {
         &rotation.config
     } else {
@@ -72,6 +74,7 @@ async fn expiry<H: Host>(host: &H, settings: Option<&CaSettings>) -> Option<Mesh
     if !is_generated || !is_due(&host.unix_ms()) {
         return None;
     }
+
     // A root that expired before 2020 was made with a wrong clock, so no other server needs to confirm the date.
     let certain_ms = (root.not_after < EARLIEST_MS / 1000).then(|| host.unix_ms());
     let now_ms = date::confirmed_ms(host).await.or(certain_ms).filter(is_due)?;
@@ -79,6 +82,7 @@ async fn expiry<H: Host>(host: &H, settings: Option<&CaSettings>) -> Option<Mesh
     let successor = rotation::renewal(root, now_ms).ok()?;
     let state = if root.is_valid_at(now_ms) { "expires soon" } else { "is not valid at this date" };
     tracing::warn!(target: LOG, "replacing the root of the mesh, which {state}");
+
     let update = CaUpdate {
         signing: root.signing.clone(),
         config: config.to_owned(),

@@ -165,19 +165,23 @@ fn of_federation<H: Host>(host: &H) -> Vec<Condition> {
     if !host.view().leading {
         return Vec::new();
     }
+
     let federation = host.state().federation();
     let WanStatus { datacenters, mut replication, view, ambiguous, .. } = federation.status(host.now());
     let returned = (!replication.returned.is_empty())
         .then(|| Condition::new(ConditionKind::TokensReturned, short_list(replication.returned.keys())));
+
     let mut lost: Vec<_> = datacenters.into_iter().filter_map(|(_, error)| error).collect();
     lost.sort_unstable();
     lost.extend(federation.has_lost_peers().then(|| LOST_PEERS.to_owned()));
     let vault = replication.vault.take();
     let lost = (!lost.is_empty()).then(|| Condition::new(ConditionKind::DatacenterLost, lost.join("; ")));
+
     let ambiguous = ambiguous
         .into_iter()
         .min()
         .map(|name| Condition::new(ConditionKind::DuplicateDatacenter, format!("several leaders respond as {name}")));
+
     let is_stalled = replication.lag(host.now()) > Some(REPLICATION_LAG_MAX);
     let error = replication.error.filter(|(unix_ms, _)| host.unix_ms().saturating_sub(*unix_ms) < ERROR_AGE_MAX_MS);
     let error = error.map_or_else(
@@ -189,6 +193,7 @@ fn of_federation<H: Host>(host: &H) -> Vec<Condition> {
     } else {
         Some(Condition::new(ConditionKind::ReplicationBlocked, BLOCKED))
     };
+
     [lost, replication, returned, vault, duplicate_datacenter(host, &view.members).or(ambiguous)]
         .into_iter()
         .flatten()
@@ -219,6 +224,7 @@ async fn examine_tokens<H: Host>(host: &H) -> Option<Vec<Condition>> {
     if config.server && !view.caught_up {
         return None;
     }
+
     let tokens = resolver.tokens();
     let default = tokens.default.reveal();
     let dns = tokens.dns.reveal();
@@ -232,9 +238,11 @@ async fn examine_tokens<H: Host>(host: &H) -> Option<Vec<Condition>> {
             found.push(Condition::new(ConditionKind::UnknownToken, format!("the servers do not know {key}")));
         }
     }
+
     if config.addresses.dns.is_empty() {
         return Some(found);
     }
+
     let secret = resolver.secret_for_dns();
     // In an outage, outdated permissions would bring back an instance that the servers have hidden.
     let is_suspect = std::mem::take(&mut host.state().cache().lock().may_have_lost_permission);
@@ -244,6 +252,7 @@ async fn examine_tokens<H: Host>(host: &H) -> Option<Vec<Condition>> {
     let caller = authorize::resolve_with(host, &view, &secret, Urgency::Background).await.transpose()?.ok();
     host.state().cache().lock().set_permissions(&secret, caller.as_ref().map(|caller| caller.may.clone()));
     let Some(caller) = caller else { return Some(found) };
+
     if let Some(resource) = [Resource::Service, Resource::Node].into_iter().find(|of| !caller.may.reads_any(*of)) {
         let cause = if dns.is_empty() {
             "acl.tokens.dns is not set".to_owned()
@@ -264,11 +273,13 @@ async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
     let mut schedule = Schedule::default();
     let mut last_write = None;
     let mut is_skewed = false;
+
     loop {
         let timing = servers::timing(host);
         if stored.is_none() || host.state().is_examination_due.swap(false, Relaxed) {
             quiet_until = host.now();
         }
+
         // A passing problem must be looked at again before it counts as a condition.
         let mut has_lasting_problem = false;
         if let Some(heartbeat) = schedule.sufficient_heartbeat(host) {
@@ -299,12 +310,14 @@ async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
             quiet_until = host.now() + if found.is_empty() { timing.quiet_interval() } else { Duration::ZERO };
             conditions.set(Source::Servers, found, host.now());
         }
+
         if let Some(digest) = stored {
             stored = report(host, conditions, digest).await;
             if stored != Some(digest) {
                 last_write = Some(host.now());
             }
         }
+
         if has_lasting_problem {
             spread(host).await;
         }
@@ -327,11 +340,13 @@ async fn report<H: Host>(host: &H, conditions: &Conditions, stored: Digest) -> O
     if Digest::of(&current()) != stored {
         spread(host).await;
     }
+
     let conditions = current();
     let digest = Digest::of(&conditions);
     if digest == stored {
         return Some(stored);
     }
+
     let command = Command::Conditions { node: host.facts().node_name.clone(), conditions };
     let token = host.resolver().credential(&Credential::Agent);
     match sync::submit(host, command, Submitter::Token(&token), || {}).await {

@@ -59,6 +59,7 @@ async fn report_silence<H: Host>(host: &H, state: &State) {
     let mut next_sweep = host.now();
     let mut failures = 0_u64;
     let mut is_follower_overloaded = false;
+
     loop {
         let leadership = host.leadership();
         let collected_at = host.now();
@@ -66,6 +67,7 @@ async fn report_silence<H: Host>(host: &H, state: &State) {
             state.contacts.remove_expired(collected_at);
             next_sweep = collected_at + SWEEP_INTERVAL;
         }
+
         let count = host.view().store.estimate_nodes_without_gossip();
         state.servers().lock().assume_members(host.local().members.len() + count);
         let timing = state.servers().lock().timing();
@@ -74,6 +76,7 @@ async fn report_silence<H: Host>(host: &H, state: &State) {
             // Each later step looks them up by ID, which is faster in order.
             nodes.sort_by_cached_key(|node| node.id);
             let ids = Vec::from_iter(nodes.iter().filter_map(|node| node.id));
+
             let Collection { contacts, missing } = collect(host, &ids).await;
             failures = if missing.is_some() { failures + 1 } else { 0 };
             if let Some(server) = &missing
@@ -81,6 +84,7 @@ async fn report_silence<H: Host>(host: &H, state: &State) {
             {
                 tracing::warn!(target: LOG, "no agent without gossip can fail, since {server} does not report its contacts");
             }
+
             let contacts = nodes.into_iter().zip(ids.iter().map(|id| contacts.get(id).copied())).collect();
             let limit = missing.is_none().then(|| timing.silence_limit());
             let (suspects, suspected_at) = state.contacts.suspects(collected_at);
@@ -95,6 +99,7 @@ async fn report_silence<H: Host>(host: &H, state: &State) {
         } else {
             is_follower_overloaded = false;
         }
+
         host.pause(
             (collected_at + collected_at.until_tick(timing.collection_interval())).since(host.now()),
             leadership,

@@ -111,16 +111,19 @@ impl Dependencies {
         {
             return;
         }
+
         let local = host.local();
         let Some(by_address) = attribute(&local, call.source.unwrap_or_else(|| Ipv4Addr::LOCALHOST.into()), service)
         else {
             return;
         };
+
         let caller = may_identify.then(|| cached_caller(host, call.secret())).flatten();
         let identified = caller.as_ref().and_then(|caller| match claimed {
             Some(name) => caller.may.allows(Access::Write, Resource::Service, name).then_some(name),
             None => caller.may.rights()?.own_service(),
         });
+
         let delay = if claimed.is_some() { DELAY } else { OBSERVER_DELAY };
         match identified.filter(|name| name.len() <= NAME_MAX) {
             Some(name) if has_instances => self.record_hit(Attribution::Service(name), service, delay, host.now()),
@@ -262,25 +265,30 @@ async fn report_lookups<H: Host>(host: &H, dependencies: &Dependencies) {
     let facts = host.facts();
     let mut backoff = RETRY;
     let mut maintained = host.now();
+
     loop {
         sleep(host, host.now().until_tick(INTERVAL)).await;
         if dependencies.evict(&host.local(), host.now()) {
             sleep(host, EVICTION_INTERVAL).await;
         }
+
         if host.view().leading && host.now().since(maintained) >= LOSSES_INTERVAL {
             maintained = host.now();
             maintain_losses(host, dependencies).await;
         }
+
         let has_servers = || !rpc_addresses(&host.local().members, &facts.config.datacenter).is_empty();
         let token = || host.resolver().credential(&Credential::Agent);
         let misses = lock(&dependencies.misses).take_due(host.now());
         if !misses.is_empty() && has_servers() {
             report(host, misses, Submitter::Token(&token())).await;
         }
+
         let unreported = dependencies.unreported();
         if unreported.is_empty() || !has_servers() {
             continue;
         }
+
         // Before the write, so that a `resend` during it is not lost.
         dependencies.mark_reported(&unreported, host.now());
         match report(host, unreported, Submitter::Token(&token())).await {

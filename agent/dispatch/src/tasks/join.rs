@@ -244,6 +244,7 @@ impl<H: Host, F: FnOnce() + Send + Sync> Pool for Lan<'_, H, F> {
     async fn attempt(&mut self) -> Result<(), JoinError> {
         let host = self.host;
         let had_servers = !self.lacks_servers();
+
         let configured = Notify::new();
         let first = async {
             let result = self.try_configured().await;
@@ -263,16 +264,19 @@ impl<H: Host, F: FnOnce() + Send + Sync> Pool for Lan<'_, H, F> {
             }
         })
         .await;
+
         self.attempts = self.attempts.saturating_add(1);
         let has_servers = !self.lacks_servers();
         if has_servers && (!host.facts().config.server || self.knows_most() || self.attempts >= REMEMBERED_ATTEMPTS) {
             self.remembered.clear();
         }
+
         // A single server may list only itself.
         self.has_joined |= host.local().members.len() > 1 || (has_servers && result == Some(Ok(0)));
         if self.has_joined || matches!(result, Some(Ok(_))) {
             self.report_ready();
         }
+
         match result.transpose()? {
             None => return Ok(()),
             Some(0) if !has_servers || host.cluster().is_none() => {

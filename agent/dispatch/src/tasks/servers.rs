@@ -74,12 +74,14 @@ pub async fn run<H: Host>(host: &H, lookup: &impl ServerLookup, ready: impl FnOn
     let mut ready = Some(ready);
     let mut entries = Entries::new(host.facts().config.server_names());
     let mut backoff = SEARCH;
+
     // The response shows that the state machine has published the cluster of the last run.
     host.act(AgentAction::Turn, host.now() + CALL_TIMEOUT).await;
     loop {
         let result = search(host, lookup, &mut entries).await;
         let condition = result.as_ref().err().and_then(SearchError::condition);
         host.state().conditions().set(Source::ServerSearch, condition, host.now());
+
         let is_overdue = host.now().since(start) >= config.retry_interval.saturating_mul(config.retry_max);
         match &result {
             Ok(()) => {
@@ -93,6 +95,7 @@ pub async fn run<H: Host>(host: &H, lookup: &impl ServerLookup, ready: impl FnOn
             }
             Err(error) => tracing::debug!(target: LOG, "the servers were not found: {error}"),
         }
+
         sleep(host, forward::retry_delay(host, backoff.delay(&mut host.rng()))).await;
         if result.is_ok() && has_leader(host) {
             let timing = servers::timing(host);
@@ -118,9 +121,11 @@ async fn search<H: Host>(host: &H, lookup: &impl ServerLookup, entries: &mut Ent
     if addresses.is_empty() {
         return Err(entries.error.clone().map_or(SearchError::NoEntries, SearchError::Lookup));
     }
+
     if servers::table(host).set_configured(addresses.clone(), host.facts().node_id) {
         host.state().servers().new_addresses.notify_waiters();
     }
+
     let ours = host.state().servers().lock().lineage();
     let list = match request_list(host, &addresses, ours, Urgency::Background).await {
         Ok(list) if ours.is_none_or(|ours| ours == list.cluster) => list,
@@ -128,6 +133,7 @@ async fn search<H: Host>(host: &H, lookup: &impl ServerLookup, entries: &mut Ent
         Ok(_) | Err(SearchError::OtherCluster { .. }) => request_list(host, &addresses, ours, Urgency::Caller).await?,
         Err(error) => return Err(error),
     };
+
     let ServerList { cluster, servers, size, .. } = list;
     let servers = Vec::from_iter(servers.iter().map(Member::from));
     servers::table(host).assume_members(size);

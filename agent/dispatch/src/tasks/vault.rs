@@ -66,6 +66,7 @@ async fn step<H: Host>(host: &H, first: Option<&CaSettings>) -> Result<Duration,
         }
         _ => return Ok(INTERVAL),
     };
+
     tracing::info!(target: LOG, "Vault has signed a new intermediate CA");
     let _ = host.write(Command::Mesh(command), host.now() + CALL_TIMEOUT).await;
     Ok(interval)

@@ -156,12 +156,14 @@ async fn send_call<H: Host>(host: &H, request: &RequestContext<'_>, datacenter: 
         let remedy = "set the same primary_datacenter in all datacenters";
         return Reply::text(500, format!("the request was forwarded through too many datacenters: {remedy}"));
     }
+
     let mut call = options::without_datacenter(request.call);
     call.params = call.params.without("token");
     call.params.push(ORIGIN, facts.config.datacenter.as_str());
     let is_lookup = request.route.has(Property::Dependency);
     call.token = if is_lookup { discovery_token(host, &request.secret) } else { outgoing_token(host, &request.secret) };
     call.agent.get_or_insert_with(|| facts.node_name.clone());
+
     let message = || {
         let mut call = Box::new(call.clone());
         if let Some(wait) = Wait::of(host, request) {
@@ -170,6 +172,7 @@ async fn send_call<H: Host>(host: &H, request: &RequestContext<'_>, datacenter: 
         let budget_ms = budget_ms(host, request.remote_deadline(host));
         (Request::Call { call, budget_ms, shared }, Duration::from_millis(budget_ms))
     };
+
     let response = send(host, datacenter, request.operation(), message).await;
     let lost = |_malformed| WanError::Lost(datacenter.to_owned());
     match response.and_then(|bytes| rpc::decode_answered(&bytes).map_err(lost)) {

@@ -82,6 +82,7 @@ pub async fn run<H: Host, E: Display>(host: &H, generate: impl Fn() -> Result<In
     let federation = host.state().federation();
     let mut next_signing = host.now();
     let mut backoff = RETRY;
+
     loop {
         let leadership = host.leadership();
         // A secondary's snapshot was restored into its primary.
@@ -89,11 +90,13 @@ pub async fn run<H: Host, E: Display>(host: &H, generate: impl Fn() -> Result<In
         if host.view().leading && host.view().store.replication().is_some_and(|copy| copy.source == *own) {
             let _ = write(host, ReplicationCommand::Stop).await;
         }
+
         if !should_replicate(host) {
             *federation.replication() = ReplicationStatus::default();
             host.pause(IDLE, leadership).await;
             continue;
         }
+
         federation.replication().confirmed.get_or_insert_with(|| host.now());
         let may_sign = host.now() >= next_signing;
         let generate =
@@ -161,6 +164,7 @@ async fn copy<H: Host>(
     federation: &Federation,
     generate: &impl Fn() -> Result<IntermediateKey, Error>,
 ) -> Result<Option<Error>, Error> {
+
     let restore = host.view().store.last_restore();
     let known = version(&host.view().store);
     let is_first = host.view().store.replication().is_none_or(|copy| copy.cluster.is_none());
@@ -169,6 +173,7 @@ async fn copy<H: Host>(
     if has_acls != host.resolver().enabled() {
         return Err(if has_acls { Error::UnprotectedTokens } else { Error::NoAcls });
     }
+
     if is_full {
         let primary = SharedRows::from_changes(&changes);
         let is_related = is_related(&host.view().store, &changes, roots.as_ref());
@@ -183,9 +188,11 @@ async fn copy<H: Host>(
             tracing::info!(target: LOG, "copying {} changes from the primary datacenter", changes.len());
         }
     }
+
     if is_full || known != Some(version) {
         apply(host, restore, known, version, changes).await?;
     }
+
     let mut unsigned = None;
     if let Some(roots) = roots {
         match copy_roots(host, &roots, generate).await {
@@ -195,6 +202,7 @@ async fn copy<H: Host>(
             result => result?,
         }
     }
+
     let mut status = federation.replication();
     status.confirmed = Some(host.now());
     status.success_unix_ms = Some(host.unix_ms());
@@ -248,6 +256,7 @@ async fn start<H: Host>(
     if host.resolver().enabled() && !primary.has_acls() {
         return Err(Error::NoAcls);
     }
+
     let view = host.view();
     let known = view.store.replication().map(|replication| replication.cluster);
     let is_restored =
@@ -259,6 +268,7 @@ async fn start<H: Host>(
     if known.is_some_and(|known| known.is_none_or(is_same)) {
         return Ok(());
     }
+
     let conflicts = view.store.shared_rows().lost_at(primary, host.unix_ms());
     let cas = Some(view.store.shared_index());
     drop(view);
@@ -269,6 +279,7 @@ async fn start<H: Host>(
         sleep(host, IDLE).await;
         return Err(Error::Conflicts(count));
     }
+
     if known.is_none() {
         let source = host.facts().config.primary_datacenter.clone();
         write(host, ReplicationCommand::Start { source: source.clone(), cas }).await?;
@@ -316,6 +327,7 @@ async fn copy_roots<H: Host>(
         let confirmed_ms = crate::tasks::date::confirmed_ms(host).await;
         roots = view.store.merge_roots(primary, confirmed_ms.unwrap_or_else(|| end_ms.saturating_sub(1)));
     }
+
     let is_renewal = view.store.intermediates().last().is_some_and(|last| last.root == primary.active.id);
     let is_usable = |Intermediate { root, authority }: &Intermediate| {
         *root == primary.active.id
@@ -328,12 +340,14 @@ async fn copy_roots<H: Host>(
     if has_intermediate && view.store.roots().as_ref() == Some(&roots) {
         return Ok(());
     }
+
     drop(view);
     let intermediate = if has_intermediate { None } else { Some(new_intermediate(host, primary, generate()?).await?) };
     // Each new one would push out an earlier one that is still in use.
     if is_renewal && intermediate.as_ref().is_some_and(|new| !is_usable(new)) {
         return Err(Error::Date);
     }
+
     write(host, ReplicationCommand::Ca { roots: Box::new(roots), intermediate }).await
 }
 

@@ -81,16 +81,19 @@ pub(crate) async fn own_part<H: Host>(host: &H, request: &PartRequest) -> Result
     let (view, age) = view_within(host, *max_age).await?;
     let permissions = authorize::permissions_for_scope(host, &view, scope, token)
         .map_err(|error| WanError::Denied(error.to_string()))?;
+
     let own = Part {
         datacenter: host.facts().config.datacenter.clone(),
         rows: Filtered::rows(&view.store, scope, &permissions),
         age,
     };
+
     let Scope::Prepared(name) = scope else { return Ok(own) };
     let execution = Execution { name: name.clone(), ..Execution::default() };
     let Some(query) = query::failover(&view.store, &execution, &permissions) else { return Ok(own) };
     let retains = finds_any(&view.store, &execution, &permissions);
     drop(view);
+
     match fail_over(host, &execution, query, retains, token, *max_age).await.0 {
         // The decision to fail over is as old as this state.
         Ok(found) => Ok(found.map_or(own, |part| Part { age: part.age.max(age), ..part })),
@@ -152,10 +155,12 @@ async fn fail_over<H: Host>(
     let known = federated(host).map(|federation| federation.by_distance()).unwrap_or_default();
     let datacenters = candidates(&query.service.failover, &known);
     let named = query.service.failover.datacenters.clone();
+
     let own_token = std::mem::take(&mut query.token);
     let token = discovery_token(host, if own_token.is_empty() { token } else { &own_token }).into();
     query.service.connect |= execution.connect;
     let request = Request::Failover { name: execution.name.clone(), query: Box::new(query), token, max_age };
+
     let mut tried = 0;
     let mut fallback = None;
     let mut missing = Vec::new();
@@ -164,6 +169,7 @@ async fn fail_over<H: Host>(
         missing
             .extend(named.into_iter().chain([host.facts().config.primary_datacenter.clone()]).collect::<BTreeSet<_>>());
     }
+
     for datacenter in datacenters {
         tried += 1;
         let deadline = host.now() + FAILOVER_TIMEOUT;
@@ -179,6 +185,7 @@ async fn fail_over<H: Host>(
                 continue;
             }
         };
+
         if query::finds_healthy(&part.rows, execution, &AllowAll) {
             return (Ok(Some(part)), tried);
         }
@@ -186,6 +193,7 @@ async fn fail_over<H: Host>(
             fallback = Some(part);
         }
     }
+
     let has_failed = (is_denied || !missing.is_empty()) && !retains && fallback.is_none();
     (if has_failed { Err(missing) } else { Ok(fallback) }, tried)
 }

@@ -115,11 +115,13 @@ async fn request<H: Host>(host: &H, datacenter: &str) -> Result<Report, ReportEr
 async fn examine<H: Host>(host: &H, mut status: WanStatus, earlier_index: u64) -> Findings {
     status.datacenters.sort_unstable();
     let reports = join_all(status.datacenters.iter().map(|(name, _)| request(host, name))).await;
+
     let own = &host.facts().config.datacenter;
     let current = earlier_index..=host.view().store.shared_index().0;
     // Datacenters without ACLs and without the setting are independent on purpose.
     let expects_copies = status.names_primary || host.resolver().enabled();
     let mut findings = Findings::default();
+
     for datacenter in restored_secondaries(&host.view().store).filter(|name| !status.names(own).contains(name)) {
         let remedy = "join it with `lictor join -wan`, or delete the token if it is gone";
         findings.add(
@@ -127,6 +129,7 @@ async fn examine<H: Host>(host: &H, mut status: WanStatus, earlier_index: u64) -
             format!("{datacenter} has a replication token, but is not in the WAN: {remedy}"),
         );
     }
+
     for ((datacenter, _), report) in status.datacenters.into_iter().zip(reports) {
         let last =
             status.secondaries.iter().find(|last| last.datacenter == datacenter).map(|last| last.replicated_index);
@@ -154,6 +157,7 @@ async fn examine<H: Host>(host: &H, mut status: WanStatus, earlier_index: u64) -
             }
             Err(_) => continue,
         };
+
         if let Some(problem) = &problem {
             findings.add(ConditionKind::SecondaryStalled, format!("{datacenter}: {problem}"));
         }

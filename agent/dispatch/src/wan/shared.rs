@@ -42,17 +42,21 @@ pub(crate) async fn update<H: Host>(
     let sent = &host.state().federation().sent;
     let mut view = authorized_view(host, token).await?;
     let cluster = host.cluster().ok_or(Unserved::NotCaughtUp)?;
+
     let version =
         |view: &View| SharedVersion { cluster, restore: view.store.last_restore(), index: view.store.shared_index() };
     let is_current = known == Some(version(&view));
     let base = if is_current { Some(view.store.shared_rows()) } else { known.and_then(|known| sent.get(known)) };
+
     let deadline = host.now() + POLL_TIME;
     while known == Some(version(&view)) && host.now() < deadline {
         host.reach(Index(view.applied.0 + 1), deadline).await;
         view = host.view();
     }
+
     // The change may be the deletion of this token.
     authorize::authorize_backup(host, &view, token)?;
+
     let rows = view.store.shared_rows();
     let version = version(&view);
     let base = base.filter(|_| known.is_some_and(|known| known.restore == version.restore));

@@ -41,23 +41,27 @@ pub(super) fn live_member_write(member: &Member, store: &Store, roster: &Roster)
     if member.tags.is_empty() {
         return None;
     }
+
     let stored = store.node(&member.name);
     let displaced = stored.filter(|node| node.id.is_some_and(|id| id != member.id));
     if displaced.is_some_and(|node| node.id.is_some_and(|id| roster.is_live(id))) {
         // Two living members have the same name: the first keeps it, or each pass would remove the other's services.
         return None;
     }
+
     let address = member.address.ip().to_string();
     let same_node = stored.filter(|node| node.id == Some(member.id));
     let node_fits = same_node.is_some_and(|node| node.address == address);
     let healthy = same_node.is_some() && serf_health(store, &member.name) == Some(Status::Passing);
     let service = consul_service(member);
+
     if same_node.is_some()
         && !member.is_server()
         && let Some(removal) = former_server_write(store, &member.name)
     {
         return Some(removal);
     }
+
     let service_fits = service.as_ref().is_none_or(|desired| {
         same_node.is_some()
             && store.service(&member.name, &desired.id).is_some_and(|found| {
@@ -67,6 +71,7 @@ pub(super) fn live_member_write(member: &Member, store: &Store, roster: &Roster)
     if node_fits && healthy && service_fits {
         return None;
     }
+
     let node = Node {
         id: Some(member.id),
         name: member.name.clone(),
@@ -74,6 +79,7 @@ pub(super) fn live_member_write(member: &Member, store: &Store, roster: &Roster)
         ..same_node.map(|node| Node::clone(node)).unwrap_or_default()
     };
     let health = Check::serf_health(&member.name, Status::Passing);
+
     // Either the name has a new owner, which inherits nothing, or the owner has a new name, and registers everything
     // again.
     let renamed = store.node_by_id(member.id).filter(|_| same_node.is_none());
@@ -82,6 +88,7 @@ pub(super) fn live_member_write(member: &Member, store: &Store, roster: &Roster)
         .chain(renamed)
         .map(|node| TxnOp::Remove(Deregister::Node(node.name.clone()), Some(node.modify_index)))
         .collect();
+
     // The agent's own registration may be ahead in the log, so neither write replaces a node that it has not seen.
     if ops.is_empty() && (node_fits || stored.is_none()) {
         let register = Register { node, skip_node_update: true, service, checks: vec![health] };

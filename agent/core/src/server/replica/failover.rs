@@ -31,6 +31,7 @@ impl Replica {
         if !self.status.leading || !self.disk.has_failed() || now < self.failover.next_attempt {
             return;
         }
+
         let status = &self.status;
         // Nothing is proposed any more, so every voter with a working disk reaches the end of the log.
         let is_ready = |voter: &EngineId| {
@@ -42,6 +43,7 @@ impl Replica {
         if !keeps_quorum(successors.len(), status.members.voters.len()) {
             return;
         }
+
         let successor = successors[self.failover.attempts % successors.len()];
         self.failover.attempts += 1;
         self.failover.next_attempt = now + TRANSFER_INTERVAL;

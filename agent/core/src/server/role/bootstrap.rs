@@ -52,6 +52,7 @@ impl Role {
         if self.recovering.is_some() {
             return;
         }
+
         let confirmed = self.servers.iter().filter_map(|member| self.candidate(member));
         let confirmed = confirmed.filter(|candidate| !self.outdated.contains(&candidate.engine));
         let candidates: Vec<Candidate> = confirmed.chain(self.established.iter().copied()).collect();
@@ -60,6 +61,7 @@ impl Role {
             self.handle_bootstrap_outputs(outputs, now, effects);
             self.bootstrap.waiting()
         });
+
         match (waiting, &mut self.bootstrap_wait) {
             (Some(reason), Some(wait)) if reason == wait.reason => {
                 // Most reasons are gone with the next message: log only those that last.

@@ -57,6 +57,7 @@ impl Role {
             self.next_pass = now + TICK;
             return;
         }
+
         if now >= leadership.next_sweep {
             leadership.next_sweep = now + SWEEP_INTERVAL;
             self.reconciler.start_sweep(replica.store());
@@ -64,6 +65,7 @@ impl Role {
         if std::mem::take(&mut leadership.has_date_jumped) {
             self.reconciler.restart_grace_periods();
         }
+
         let commands = self.pass_commands(now);
         let (Some(replica), Some(leadership)) = (&mut self.replica, &mut self.leadership) else { return };
         for command in commands {
@@ -74,11 +76,13 @@ impl Role {
             };
             leadership.last_proposed = index;
         }
+
         let next_sweep = leadership.next_sweep;
         let has_more_work = self.reconciler.has_written()
             || replica.status().changing
             || !replica.status().members.learners.is_empty()
             || self.has_peer(Standing::Leaving);
+
         let configuration_delay = self.update_configuration(now);
         let soon = now + SHORT_PASS_INTERVAL;
         let deadlines = [
@@ -97,15 +101,18 @@ impl Role {
         let replica = self.replica.as_mut().filter(|replica| !replica.status().changing)?;
         let status = replica.status().clone();
         let rules = replica.store().autopilot();
+
         let progress = Progress { committed: status.committed, matched: &status.progress, rules };
         let datacenter = &self.config.datacenter;
         let voters = status.members.voters.iter().map(|voter| voter.engine);
+
         electorate.set_level(replica.store().feature_level());
         electorate.set_admission(self.needs_admission && replica.store().feature_level() >= CREDENTIALS_LEVEL);
         electorate.set_exempt(voters.filter(|engine| replica.is_responsive(*engine, now)).collect());
         let Some(target) = electorate.plan(now, &status.members, &self.servers, cluster, datacenter, &progress) else {
             return electorate.has_failed_voter().then_some(SHORT_PASS_INTERVAL);
         };
+
         match replica.reconfigure(&target, now) {
             Ok(()) => {
                 tracing::info!(voters = target.voters.len(), learners = target.learners.len(), "changes servers");

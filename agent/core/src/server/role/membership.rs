@@ -49,20 +49,24 @@ impl Role {
         // Even an unconfirmed cluster must keep this server from bootstrapping a second one.
         let candidates = claimants.iter().filter_map(|member| self.candidate(member));
         self.established = candidates.filter(|candidate| candidate.cluster.is_some()).collect();
+
         let servers = match &mut self.claims {
             Some(claims) => claims.filter(&claimants, self.config.me, self.cluster, now),
             None => claimants,
         };
         self.warn_of_foreign_servers(&servers);
+
         for server in &servers {
             self.reconciler.set_member(server);
         }
         let is_believed_server = |id: &Uuid| self.reconciler.roster.get(*id).is_some_and(Member::is_server);
         self.claimants.retain(|id, claimant| claimant.is_server() || is_believed_server(id));
+
         self.servers = servers;
         self.servers.extend(self.missing_peers());
         self.update_outdated();
         self.update_brake(now);
+
         self.next_pass = now;
         self.next_poll = now;
         self.update_peers();

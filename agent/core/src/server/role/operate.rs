@@ -189,6 +189,7 @@ impl Role {
             Goal::Hold | Goal::Finish => None,
             Goal::Transfer(None) | Goal::Remove(_) => self.successor(now),
         };
+
         let Some(replica) = &mut self.replica else { return };
         if let Some(successor) = offered {
             operation.next_try = now + TRANSFER_INTERVAL;

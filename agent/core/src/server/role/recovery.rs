@@ -86,6 +86,7 @@ impl Role {
         if status.leader.is_some() || status.leading {
             return Err(ClusterRecoveryError::HasLeader);
         }
+
         let voters = &status.members.voters;
         let describe = |member: &Member| format!("{} ({})", member.name, member.address.ip());
         let name = |voter: &Voter| {
@@ -95,6 +96,7 @@ impl Role {
         if !status.members.is_voter(self.engine) {
             return Err(ClusterRecoveryError::NotAVoter(voters.iter().map(name).collect::<Vec<_>>().join(", ")));
         }
+
         let (living, lost): (Vec<Voter>, Vec<Voter>) = voters.iter().partition(|voter| self.is_voter_alive(voter));
         // An unconfirmed log waits for all voters, and conflicting logs do not vote for each other.
         let able = living.iter().filter(|voter| lost.is_empty() || !self.is_unconfirmed(voter.engine));
@@ -103,6 +105,7 @@ impl Role {
         if keeps_quorum(conflicting.len().max(alike.len()), voters.len()) {
             return Err(ClusterRecoveryError::Majority { alive: living.len(), voters: voters.len() });
         }
+
         let others: Vec<&Voter> = living.iter().filter(|voter| voter.engine != self.engine).collect();
         for other in others.iter().filter(|other| !conflicting.contains(other)) {
             let tags = self.servers.iter().find(|member| member.id == other.node).and_then(ServerTags::of);
@@ -115,6 +118,7 @@ impl Role {
                 Some(_) => {}
             }
         }
+
         let situation = format!("{cluster} {} {lost:?} {others:?}", status.end);
         // Learners have a log of this cluster too, as do voters that were removed while they were down.
         let non_voters = self.servers.iter().filter(|member| {
@@ -148,6 +152,7 @@ impl Role {
         if prospect.confirm != confirm {
             return Err(ClusterRecoveryError::Changed);
         }
+
         let (Some(old), Some(cluster)) = (&self.replica, self.cluster) else {
             return Err(ClusterRecoveryError::NoCluster);
         };
@@ -159,6 +164,7 @@ impl Role {
             let entry = Entry::decode(command).map_err(|_unreadable| ClusterRecoveryError::Busy)?;
             store.apply(*index, &entry);
         }
+
         let cluster =
             Algorithm::chosen_by(cluster).cluster_id(lineage::next(cluster, self.rng.uuid()), members.voters.len());
         let snapshot = claim.snapshot;
@@ -170,11 +176,13 @@ impl Role {
             Write::Vote { record: vote.clone(), guard: true },
         ];
         effects.push(WriteKind::Recovery.persist(writes, Some(store.clone())));
+
         // There is no replica until that is on the disk: reports of the old engine's last batches come before, and are
         // ignored.
         if let Some(mut old) = self.replica.take() {
             old.abandon(effects);
         }
+
         self.cluster = Some(cluster);
         self.verifier = Verifier::new(self.engine, self.rng.number());
         let recovered_log = Recovered {
@@ -184,6 +192,7 @@ impl Role {
             vote: Some(vote),
             ..Recovered::default()
         };
+
         tracing::warn!(
             "recovers the cluster as its only voter, as asked: gives up {}; goes on as cluster {cluster}",
             prospect.given_up.join(", ")
@@ -224,11 +233,13 @@ impl Role {
             }
             return;
         }
+
         let period = self.leaderless.get_or_insert(LeaderlessPeriod { since: now, is_logged: false });
         if period.is_logged || now.since(period.since) < LEADERLESS_AFTER {
             return;
         }
         period.is_logged = true;
+
         let voters = &status.members.voters;
         let living = voters.iter().filter(|voter| self.is_voter_alive(voter)).count();
         if keeps_quorum(living, voters.len()) {

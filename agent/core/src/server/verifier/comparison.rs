@@ -51,6 +51,7 @@ impl Verifier {
         let mut present = self.peers.keys().filter_map(|peer| self.present_peer(*peer, now));
         let is_incomplete = present.any(|peer| peer.agrees.is_none());
         let has_changed = self.digest.is_none_or(|digest| digest.index != replica.store().index());
+
         let schedule = &mut self.schedule;
         let interval = if is_incomplete {
             RETRY_INTERVAL.saturating_mul(2_u32.saturating_pow(schedule.retries)).min(DIGEST_INTERVAL)
@@ -58,6 +59,7 @@ impl Verifier {
             schedule.retries = 0;
             DIGEST_INTERVAL
         };
+
         if (is_incomplete || has_changed) && schedule.requested.is_none_or(|at| now.since(at) >= interval) {
             schedule.requested = Some(now);
             schedule.retries = schedule.retries.saturating_add(1);

@@ -249,6 +249,7 @@ impl<F: Fn() -> Instant> Drop for Ticket<'_, F> {
         let Some(Waiter { class, requester, cost, since, is_admitted, .. }) = state.waiters.remove(&self.id) else {
             return;
         };
+
         let end = match (is_admitted, self.has_seen_decision) {
             (Some(true), true) => WaitEnd::Admitted,
             (Some(true), false) => {
@@ -264,6 +265,7 @@ impl<F: Fn() -> Instant> Drop for Ticket<'_, F> {
             }
         };
         drop(state);
+
         let now = (self.now)();
         lock(&self.gate.shared.statistics).record(class, requester, end, now.since(since), now);
     }

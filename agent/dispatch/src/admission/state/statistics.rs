@@ -64,6 +64,7 @@ impl Statistics {
         let [delays, refused, abandoned] = &mut self.samples[class as usize].0;
         let ms = waited.as_secs_f64() * 1e3;
         delays.merge(&Sample { count: 1, sum: ms, squares: ms * ms, min: ms, max: ms });
+
         match end {
             WaitEnd::Admitted => {}
             WaitEnd::Refused => {
@@ -72,6 +73,7 @@ impl Statistics {
             }
             WaitEnd::Abandoned => abandoned.merge(&Sample::ones(1)),
         }
+
         self.end_if_calm(now);
         let is_sign = match end {
             WaitEnd::Admitted => waited >= LONG_WAIT,
@@ -84,6 +86,7 @@ impl Statistics {
             overload.last_sign = now;
             overload.classes.insert(class);
         }
+
         if let Some(overload) = &mut self.overload {
             overload.charge(requester, waited);
         }

@@ -120,6 +120,7 @@ impl<'a, H: Host> Consul<'a, H> {
         let first = self.link.turn.load(Relaxed);
         let mut call = Cow::Borrowed(call);
         let mut error = SendError::NotSent("it has no address".to_owned());
+
         for turn in first..first + addresses.len() {
             let result =
                 with_timeout(self.host, timeout, self.attempt(&addresses[turn % addresses.len()], &call)).await;
@@ -128,6 +129,7 @@ impl<'a, H: Host> Consul<'a, H> {
             {
                 self.link.turn.fetch_max(turn + 1, Relaxed);
             }
+
             match result.ok_or_else(timed_out)? {
                 Err(cause @ SendError::NotSent(_)) => error = cause,
                 Err(cause) if is_repeatable(&call) => {

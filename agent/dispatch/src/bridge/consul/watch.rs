@@ -24,6 +24,7 @@ impl<H: Host> Consul<'_, H> {
         let token = digest(&call.token);
         let subscription = self.state.queries.subscribe(call, wait.index, token);
         let query = &subscription.query;
+
         // A token that Consul refuses must not learn when the data changes.
         if *lock(&query.accepted_token) != Some(token) {
             let reply = self.send(call, TIMEOUT).await?;
@@ -31,6 +32,7 @@ impl<H: Host> Consul<'_, H> {
                 return Ok(reply);
             }
         }
+
         let turn = with_timeout(self.host, wait.until.since(self.host.now()), query.turn.lock()).await;
         if turn.is_some() && query.change.get().is_none() {
             let reply = self.await_change(call, wait).await?;
@@ -42,6 +44,7 @@ impl<H: Host> Consul<'_, H> {
             return Ok(reply);
         }
         drop(turn);
+
         match query.change.get() {
             // The response may have been on its way before this request arrived.
             Some((other, reply)) if *other == token && !call.params.has("consistent") => Ok(reply.clone()),

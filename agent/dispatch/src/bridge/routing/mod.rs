@@ -69,17 +69,20 @@ async fn forward<H: Host>(host: &H, request: &RequestContext<'_>, has_copy: bool
         _ if is_read => Class::Read,
         _ => Class::Write,
     };
+
     loop {
         if !await_store(host, HOLD_MAX, |store| !matches!(phase(store), Some(Phase::Holding | Phase::Importing))).await
         {
             return failed("Consul's data is being imported: try again");
         }
+
         let bridge = host.view().store.bridge().cloned()?;
         let consul = match (bridge.phase(), Consul::of(host, &bridge)) {
             (Phase::Finished(_) | Phase::Closed, _) => return None,
             (Phase::Stopped, _) | (_, None) => return failed(STOPPED),
             (_, Some(consul)) => consul.for_client(class, requester_of(host, request)),
         };
+
         let is_over = async {
             while !is_read || phase(&host.view().store) == Some(Phase::Running) {
                 sleep(host, POLL_INTERVAL).await;
@@ -91,6 +94,7 @@ async fn forward<H: Host>(host: &H, request: &RequestContext<'_>, has_copy: bool
             Some(Err(refusal)) => return Some(Attempt::Done(refusal)),
             None => continue,
         };
+
         if is_read && request.call.params.has("stale") {
             return Some(Attempt::Done(reply));
         }
@@ -101,6 +105,7 @@ async fn forward<H: Host>(host: &H, request: &RequestContext<'_>, has_copy: bool
             Ok(_) if is_read => continue,
             Ok(_) | Err(_) => return Some(Attempt::Lost),
         }
+
         // Wait for the local copy, so that the caller reads its own write.
         if let Some(before) = before.filter(|_| reply.status == 200) {
             let version = copy_version(request, &reply);
@@ -117,6 +122,7 @@ fn copy_version(request: &RequestContext<'_>, reply: &Reply) -> impl Fn(&Store) 
     let has_id = call.path.starts_with("/v1/acl/") || call.path.starts_with("/v1/query");
     let id = row["AccessorID"].as_str().or_else(|| row["ID"].as_str()).unwrap_or(rest);
     let id = if has_id { id.parse::<Uuid>().ok() } else { None };
+
     let entry = match route.pattern.template() {
         "/v1/config" => call.body_field("Kind").zip(call.body_field("Name")),
         "/v1/config/{entry}" => rest.split_once('/').map(|(kind, name)| (kind.to_owned(), name.to_owned())),
@@ -127,6 +133,7 @@ fn copy_version(request: &RequestContext<'_>, reply: &Reply) -> impl Fn(&Store) 
         }
     };
     let entry = entry.and_then(|(kind, name)| Some((Kind::parse(&kind).ok()?, name)));
+
     move |store| match (id, &entry) {
         (Some(id), _) => {
             let acl = store.acl();
@@ -163,6 +170,7 @@ async fn exchange<H: Host>(host: &H, consul: &Consul<'_, H>, request: &RequestCo
     let mut call = Call { params: request.call.params.without("token"), ..request.call.clone() };
     // Without a token, Consul's agent would use its own default one.
     call.token = if request.secret.is_empty() { "anonymous".to_owned() } else { request.secret.clone() };
+
     // Consul would ignore these parameters.
     if let Some(name) = ["sequencer", "sequence"].into_iter().find(|name| call.params.has(name)) {
         return Err(Reply::text(400, format!("?{name} is not available until the move from Consul has finished")));
@@ -174,6 +182,7 @@ async fn exchange<H: Host>(host: &H, consul: &Consul<'_, H>, request: &RequestCo
         _ if is_sequencer => call.path = call.path.replacen(SEQUENCER, "/v1/kv/", 1),
         _ => {}
     }
+
     let result = match Wait::of(host, request) {
         Some(wait) => {
             call.params = call.params.without("index").without("wait");
@@ -181,6 +190,7 @@ async fn exchange<H: Host>(host: &H, consul: &Consul<'_, H>, request: &RequestCo
         }
         None => consul.send(&call, TIMEOUT).await,
     };
+
     match result {
         Ok(reply) if is_sequencer && reply.status == 200 => Ok(sequencer(reply)),
         Ok(reply) => Ok(reply),
@@ -217,10 +227,12 @@ async fn new_session<H: Host>(host: &H, consul: &Consul<'_, H>, request: &Reques
     let Plan::Write(Command::Session(SessionCommand::Create(session)), _) = local_plan(host, request)? else {
         return Err(Reply::text(500, "the session cannot be passed to Consul"));
     };
+
     let local = host.local();
     let member = local.members.iter().find(|member| member.name == session.node && member.is_live());
     let is_client = member.is_some_and(|member| !member.is_server());
     let checks = || session.node_checks.iter().chain(session.service_checks.iter().map(|check| &check.id));
+
     let path = format!("health/node/{}", escape(&session.node));
     let mut liveness = SERF_HEALTH;
     for _ in 0..MIRROR_POLLS {
@@ -240,6 +252,7 @@ async fn new_session<H: Host>(host: &H, consul: &Consul<'_, H>, request: &Reques
         }
         sleep(host, POLL_INTERVAL).await;
     }
+
     let id = |id: &CheckId| if id.as_str() == SERF_HEALTH { liveness.to_owned() } else { id.to_string() };
     let node_checks = Vec::from_iter(session.node_checks.iter().map(id));
     let service_checks = Vec::from_iter(session.service_checks.iter().map(|check| json!({"ID": id(&check.id)})));

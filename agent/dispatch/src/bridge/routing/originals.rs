@@ -24,11 +24,13 @@ pub(super) async fn read<H: Host>(host: &H, request: &RequestContext<'_>, rows: 
         call.params = call.params.without("wait");
         call.params.push("wait", format_duration(WAIT_MAX));
     }
+
     let attempt = execute(host, host.view(), &RequestContext { call: &call, ..request.clone() }).await;
     let copy = match attempt {
         Attempt::Done(reply) if matches!(reply.status, 200 | 404) => reply,
         other => return other,
     };
+
     call.params = call.params.without("index").without("wait").without("near");
     let original = match forward(host, &RequestContext { call: &call, ..request.clone() }, false).await {
         Some(Attempt::Done(reply)) if matches!(reply.status, 200 | 404) => reply,
@@ -36,6 +38,7 @@ pub(super) async fn read<H: Host>(host: &H, request: &RequestContext<'_>, rows: 
         Some(failure) if rows != Rows::IfAvailable => return failure,
         _ => return Attempt::Done(copy),
     };
+
     if rows != Rows::OfOtherNodes {
         let reply = match copy.index() {
             Some(index) => original.without(&["x-consul-index"]).with("x-consul-index", index.to_string()),
@@ -43,6 +46,7 @@ pub(super) async fn read<H: Host>(host: &H, request: &RequestContext<'_>, rows: 
         };
         return Attempt::Done(reply);
     }
+
     let Ok((copies, originals)) =
         serde_json::from_slice(&copy.body).and_then(|copies| Ok((copies, serde_json::from_slice(&original.body)?)))
     else {

@@ -38,6 +38,7 @@ pub(super) fn of<H: Host>(host: &H, request: &RequestContext<'_>) -> Owner {
     if route.has(Property::InConsul) {
         return Owner::Consul;
     }
+
     if !route.only_reads() {
         return match route.pattern.template() {
             "/v1/txn" => of_transaction(host, request),
@@ -50,12 +51,14 @@ pub(super) fn of<H: Host>(host: &H, request: &RequestContext<'_>) -> Owner {
             _ => Owner::Lictor,
         };
     }
+
     if !call.params.has("consistent") {
         // `config read` has no consistent mode, and its index is the one for `config write -cas`.
         let is_entry = call.path.starts_with("/v1/config/") && rest.contains('/');
         let is_plain = !["stale", "max_stale", "cached", "index"].iter().any(|name| call.params.has(name));
         return if is_entry && is_plain { Owner::Originals(Rows::IfAvailable) } else { Owner::Lictor };
     }
+
     if route.has(Property::CopiedRead) || (route.has(Property::OneNode) && !own_nodes(host).contains(&*folded(rest))) {
         Owner::Originals(Rows::All)
     } else if route.has(Property::ManyNodes) && !rest.eq_ignore_ascii_case("consul") {

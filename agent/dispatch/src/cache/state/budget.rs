@@ -148,11 +148,13 @@ impl Entries {
         if total(self) <= max {
             return;
         }
+
         self.nodes = None;
         self.remote_nodes = None;
         let views = self.views.candidates(missing, measure, Key::View);
         let mut dns = Holder::new(views.chain(self.remote.candidates(missing, measure, Key::Remote)).collect());
         let mut tokens = self.holders_of_responses(missing, measure);
+
         while total(self) > max - max / HEADROOM_DIVISOR {
             let has_more_responses = 2 * of(self.responses.usage) > total(self);
             let key =

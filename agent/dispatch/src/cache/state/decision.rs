@@ -56,11 +56,13 @@ impl Entries {
         if view.is_none() && matches!(scope, Scope::Address(_)) && !self.has_existed(scope) {
             view = self.just_fetched(scope, now);
         }
+
         if let Some(view) = view
             && self.is_usable(&view, lookup, STALE)
         {
             return Decision::Serve(view);
         }
+
         match connectivity {
             // A write of this agent hides the views from before it, to which only a failed fetch falls back.
             Connectivity::NoServers if self.recent_write(now).is_none() => Decision::Fail,

@@ -119,6 +119,7 @@ impl Entries {
         if !std::mem::take(&mut self.has_unsaved_changes) {
             return None;
         }
+
         let date = |age: Duration| unix_ms.saturating_sub(u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
         let mut evicted_index = self.evicted_index;
         let mut views = Vec::new();
@@ -130,6 +131,7 @@ impl Entries {
             let confirmed_unix_ms = date(cached.age);
             views.push((ViewHeader { scope: scope.clone(), index: view.index, confirmed_unix_ms }, cached.store));
         }
+
         let remote = self.remote.iter().filter(|(_, view)| !view.is_missing()).map(
             |(key, RemoteView { rows, requested, .. })| {
                 let datacenter = rows.datacenter.to_string();
@@ -137,6 +139,7 @@ impl Entries {
                 (RemoteHeader { key: key.clone(), datacenter, confirmed_unix_ms }, Arc::clone(&rows.store))
             },
         );
+
         let token_digest = digest(self.token.reveal());
         let token_expires_ms = self.token_expires_ms;
         Some(Snapshot {
@@ -161,9 +164,11 @@ impl Entries {
         if header.token_digest != digest(self.token.reveal()) {
             return Ok(());
         }
+
         self.position = Position { history: header.history, index: header.evicted_index, ..Position::default() };
         self.forget();
         let confirmation = |date| Confirmation::new(now, Duration::from_millis(unix_ms.saturating_sub(date)));
+
         for (RemoteHeader { key, datacenter, confirmed_unix_ms }, store) in remote {
             let rows = RemoteRows {
                 datacenter: datacenter.into(),
@@ -174,6 +179,7 @@ impl Entries {
             };
             self.remote.insert(key, RemoteView { rows, requested: confirmation(confirmed_unix_ms), used: now });
         }
+
         for (ViewHeader { scope, index, confirmed_unix_ms }, store) in views {
             let confirmed = confirmation(confirmed_unix_ms);
             let index = index.max(store.index());
@@ -192,6 +198,7 @@ impl Entries {
             // Without a history, an equal fingerprint may be that of another cluster's rows.
             self.attach(scope, CachedView { needs_full_update: header.history.is_none(), ..view });
         }
+
         self.position.reached = self.position.confirmed;
         self.token_expires_ms = header.token_expires_ms;
         self.has_unsaved_changes = false;

@@ -195,6 +195,7 @@ impl Entries {
         if let Some(write) = &mut self.own_write {
             write.note_response(&update);
         }
+
         let Update { request, stamp, token_expires_ms, content } = update;
         let confirmed = Confirmation::new(Instant(request), stamp.age);
         let relation = self.position.advance(&stamp, Instant(request), now);
@@ -203,6 +204,7 @@ impl Entries {
         }
         let is_current = |index| relation != Relation::Superseded && stamp.index.is_none_or(|theirs| theirs >= index);
         self.token_expires_ms = token_expires_ms.or(self.token_expires_ms);
+
         let (scope, rows) = match content {
             Content::Unchanged | Content::Unused | Content::Home(_) => {
                 self.confirm(stamp.index, confirmed, |sent, index| sent < request && is_current(index));
@@ -227,11 +229,13 @@ impl Entries {
             Content::Rows { scope, fingerprint, .. } => (scope, Some((rows, Replacement::Additions { fingerprint }))),
             Content::Delta { scope, version, nodes } => (scope, Some((rows, Replacement::Delta { version, nodes }))),
         };
+
         let mut view = self.detach(&scope, now);
         let watched = view.watch == Watch::Open(request);
         if watched {
             view.watch = Watch::Closed;
         }
+
         let is_whole = matches!(rows, Some((_, Replacement::Whole { .. })));
         // Additions and deltas apply only to the version that their watch named.
         let is_applicable = watched || is_whole || rows.is_none();
@@ -256,6 +260,7 @@ impl Entries {
                 self.unwatched.insert(scope.clone());
             }
         }
+
         let cached = view.cached_rows(Instant(request));
         self.attach(scope, view);
         cached

@@ -139,6 +139,7 @@ impl Entries {
                 self.remote_nodes = None;
             }
         }
+
         let view = rows.map(|rows| RemoteView {
             rows,
             requested: Confirmation::new(requested, Duration::ZERO),

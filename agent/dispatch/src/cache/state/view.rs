@@ -118,6 +118,7 @@ impl CachedView {
             self.deactivate();
             return true;
         };
+
         let base = self.rows.as_ref().map(|(base, _)| (**base).clone());
         let verified = |store: Store, fingerprint| {
             (store.digest() == fingerprint).then(|| (store.last_change(), store, fingerprint))
@@ -135,6 +136,7 @@ impl CachedView {
                 (self.last_change.max(rows.last_change()), store, version)
             }),
         };
+
         self.needs_full_update = replaced.is_none();
         let Some((last_change, store, version)) = replaced else { return false };
         if self.version() != Some(version) {

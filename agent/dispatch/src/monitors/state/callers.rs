@@ -128,6 +128,7 @@ impl Callers {
             .filter(|results| results.requests() > 0)
             .map(|results| ((results.address.trim_matches(['[', ']']), results.port), results))
             .collect();
+
         let results_of = |instance: &Service| {
             let host = or(&instance.address, &store.node(&instance.node)?.address).trim_matches(['[', ']']);
             let ports = instance.extension.ports.iter().map(|port| port.port);
@@ -135,11 +136,13 @@ impl Callers {
         };
         let endpoints = store.endpoints_of(&report.service);
         let reported = Vec::from_iter(endpoints.filter_map(|instance| Some((instance, results_of(instance)?))));
+
         let is_local = |instance: &Service| instance.node.folded() == reporter.node;
         // An instance on the caller's own node does not show that its network works.
         let is_served_remotely =
             is_served(reported.iter().filter(|(instance, _)| !is_local(instance)).map(|(_, results)| *results));
         let is_served_anywhere = is_served(reported.iter().map(|(_, results)| *results));
+
         let has_spare_room = self.make_room(reporter.token)? < VOTES_MAX / 2;
         for (instance, results) in reported {
             let Some(target) = store.caller_target(instance) else { continue };
@@ -148,6 +151,7 @@ impl Callers {
             if !(results.has_failed() || has_spare_room || is_suspected()) {
                 continue;
             }
+
             let is_listed = |name| reporter.permissions.allows(Access::Write, Resource::Service, name);
             let vote = CallerVote {
                 has_failed: results.has_failed(),
@@ -198,6 +202,7 @@ impl Callers {
         if self.restore != store.last_restore() {
             *self = Self { restore: store.last_restore(), ..Self::default() };
         }
+
         // An earlier leader or a restore may have left verdicts.
         if self.searched.is_none_or(|searched| now.since(searched) >= interval) {
             self.searched = Some(now);
@@ -207,11 +212,13 @@ impl Callers {
                 reported.target = target;
             }
         }
+
         self.instances.retain(|_, instance| instance.refresh(store, now));
         self.charges.clear();
         for vote in self.instances.values().flat_map(|instance| instance.votes.values()) {
             *self.charges.entry(vote.token).or_default() += 1;
         }
+
         // The first reports that reach a new leader may be a minority.
         let is_ready = now.since(*self.started.get_or_insert(now)) >= interval;
         let mut removals_left = BTreeMap::new();
@@ -223,6 +230,7 @@ impl Callers {
             let left = || *removals_left.entry(instance.name.folded()).or_insert_with(|| store.removals_left(instance));
             let Some(decision) = reported.decide(store, instance, left, now) else { continue };
             let is_due = is_ready || decision == Decision::Unknown;
+
             if is_due && decided.insert(instance.name.folded()) {
                 let check = format!("{}/{}", reported.target.check().node, reported.target.check().id);
                 match &decision {
@@ -333,6 +341,7 @@ impl ReportedInstance {
             }
             self.target = target;
         }
+
         let recent = self.removal.filter(|(end, _)| now.since(*end) < LONGEST_REMOVAL);
         let is_removed = self.target.status().is_some();
         match (self.is_removed, is_removed) {
@@ -344,6 +353,7 @@ impl ReportedInstance {
             (true, false) => self.votes.clear(),
             (true, true) | (false, false) => {}
         }
+
         self.is_removed = is_removed;
         self.votes.retain(|_, vote| vote.choice(now) != Choice::Pending);
         is_removed || recent.is_some() || !self.votes.is_empty()
@@ -361,6 +371,7 @@ impl ReportedInstance {
             let is_over = self.removal.is_none_or(|(end, _)| now >= end) || removals_left() < 0;
             return is_over.then_some(Decision::Unknown);
         }
+
         let counted = self.votes.values().filter(|vote| matches!(vote.choice(now), Choice::Status(_)));
         let voters = counted.clone().count();
         let choice = majority(counted.clone().map(|vote| vote.choice(now)));

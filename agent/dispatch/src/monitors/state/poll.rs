@@ -169,12 +169,14 @@ impl Poll {
         let voters = self.ballots.iter().filter(|ballot| ballot.vote.is_some() && ballot.refusal().is_none()).count();
         self.shared = if voters > 1 { Some(ONGOING) } else { self.shared.min(Some(now)) };
         self.decided = self.decided.min(now);
+
         let check = self.target.check();
         let recorded = self.target.status();
         let limit = self.target.deregister_after().filter(|_| recorded == Some(Status::Critical));
         if limit.is_some() && store.protects_subject_of(check) {
             self.protected = Some(now);
         }
+
         // A check of the shared port that has never run must neither keep its initial status nor hold its ID.
         if let Some((refusal, true)) = self.problem(now)
             && is_shared_node(&check.node)
@@ -184,6 +186,7 @@ impl Poll {
         {
             return Some(Decision::Status(Status::Critical, refusal.to_owned()));
         }
+
         // A monitor whose look-up fails might refuse the address too.
         let may_refuse = self.ballots.iter().any(|ballot| ballot.refusal().is_some())
             && !self.ballots.iter().flat_map(|ballot| &ballot.vote).any(|vote| vote.is_allowed);
@@ -208,6 +211,7 @@ impl Poll {
                 return recorded.filter(|status| has_expired && !is_confirmed(status)).map(|_| Decision::Unknown);
             }
         };
+
         self.decided = ONGOING;
         self.written = decision.as_ref().map_or(self.written, |_| Some(now));
         decision
@@ -242,6 +246,7 @@ impl Poll {
         let check = self.target.check();
         let is_of_instance = matches!(self.target.test(), Test::Check(_)) && !check.service_id.is_empty();
         let is_ranked = status != Status::Passing && is_of_instance && store.has_minimum_for(check);
+
         let has_new_output = !self.is_reachability() && votes.clone().all(|vote| vote.finding.text != check.output);
         let is_output_due =
             check.output.is_empty() || self.written.is_none_or(|time| now.since(time) >= OUTPUT_INTERVAL);
@@ -252,6 +257,7 @@ impl Poll {
             let is_closed = |output: &str| Contact::from_output(&check.kind, output) == Contact::Closed;
             has_new_output && votes.clone().all(|vote| is_closed(&vote.finding.text) != is_closed(&check.output))
         };
+
         let is_due = self.target.status() != Some(status) || has_new_contact || (has_new_output && is_output_due);
         let best = votes.min_by_key(|vote| Reverse(vote.contact)).filter(|_| is_due)?;
         let output = best.finding.text.clone();

@@ -112,11 +112,13 @@ impl Tally {
         report: Report,
         now: Instant,
     ) -> Response {
+
         let has_peers = self.monitors.len() > 1 || self.awaits_monitors(now);
         let monitor = self.monitors.entry(Arc::clone(node)).or_insert_with(|| {
             self.work.notify_waiters();
             Monitor { first_heard: now, had_peers: report.has_peers, ..Monitor::default() }
         });
+
         let zone = &report.zone[..report.zone.floor_char_boundary(TEXT_MAX)];
         monitor.is_assigned &=
             monitor.zone == zone && monitor.is_server == is_server && monitor.permissions == *permissions;
@@ -124,9 +126,11 @@ impl Tally {
         monitor.permissions = permissions.clone();
         monitor.is_server = is_server;
         monitor.last_heard = now;
+
         if !monitor.is_assigned {
             return Response::NotReady;
         }
+
         for Vote { target, finding, is_allowed, age, duration, contact } in
             report.votes.into_iter().filter(|vote| vote.finding.text.len() <= TEXT_MAX)
         {
@@ -137,6 +141,7 @@ impl Tally {
                 self.changed.insert(target);
             }
         }
+
         let mut size = 0;
         let requested = report.requested.iter().take(BATCH_MAX).filter(|target| monitor.targets.contains(target));
         let assignments = requested.filter_map(|id| self.polls.get(id)).map_while(|poll @ Poll { target, .. }| {
@@ -152,6 +157,7 @@ impl Tally {
             size += lictor_api::rpc::encode(&assignment).len();
             Some(assignment)
         });
+
         Response::Accepted(Acceptance {
             session: monitor.first_heard.0 ^ self.epoch,
             has_peers,
@@ -374,12 +380,14 @@ fn assign(poll: &mut Poll, monitors: &mut BTreeMap<Arc<str>, Monitor>) {
     // The instances of a service have the same monitors, which can then compare them.
     let seed = if poll.is_reachability() { hash(0, &poll.service()) } else { id };
     let own_node = check.node.folded();
+
     let mut ranked: Vec<_> = monitors.iter_mut().collect();
     ranked.retain_mut(|(node, monitor)| {
         monitor.targets.remove(&id);
         **node != own_node && monitor.may_vote_on(&poll.target)
     });
     ranked.sort_by_cached_key(|(node, _)| hash(seed, node));
+
     let mut old = std::mem::take(&mut poll.ballots);
     let mut zones = Vec::new();
     while zones.len() < MONITORS_PER_TARGET && !ranked.is_empty() {

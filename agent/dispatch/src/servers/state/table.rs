@@ -142,11 +142,13 @@ impl ServerTable {
                 }
             }
         }
+
         self.members = Some(Arc::clone(members));
         self.is_server = facts.config.server;
         if !facts.config.gossips() {
             return;
         }
+
         let live = lictor_core::server::rpc_addresses(members, &facts.config.datacenter);
         if self.differs_from(&live) {
             // Unlike a hash, the rank divides even a few agents evenly.
@@ -469,9 +471,11 @@ impl ServerTable {
         let is_open = |kind| open.contains(&ConnectionKey { server, kind });
         let silence_max = self.silence_max();
         let works = |kind| is_open(kind) && record.activity(kind).silent_since(silence_max, now).is_none();
+
         // Behind a load balancer, the shared connection may have the leader that the other one lacks.
         let lacks_leader =
             record.activity(Bulk).leaderless_since.is_some() && self.home.heartbeat.is_some() && self.is_proxy(server);
+
         let kind = match traffic {
             Traffic::Blocking => Blocking,
             Traffic::Bulk => Bulk,
@@ -482,6 +486,7 @@ impl ServerTable {
             Traffic::Application if is_open(Shared) && !works(Shared) && record.down_since(now).is_none() => Bulk,
             Traffic::Application | Traffic::Own => Shared,
         };
+
         let is_open = is_open(kind);
         let problem = record.problem(is_open.then_some(kind), silence_max, now);
         Choice { key: ConnectionKey { server, kind }, is_open, problem }

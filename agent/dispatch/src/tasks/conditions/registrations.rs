@@ -70,9 +70,11 @@ async fn find_problems<H: Host>(
     if host.facts().config.server && !host.view().caught_up {
         return None;
     }
+
     let response = host.act(AgentAction::ListRegistrationTokens, host.now() + CALL_TIMEOUT).await;
     let Answer::RegistrationTokens(mut tokens) = response else { return None };
     tokens.retain(|token| is_selected(token.subject()));
+
     // Instances often share a token.
     let mut callers = BTreeMap::new();
     let mut problems = BTreeMap::new();
@@ -84,6 +86,7 @@ async fn find_problems<H: Host>(
                 entry.insert(caller)
             }
         };
+
         let cause = match caller.as_ref().map(|caller| token.permit(&caller.may)) {
             Ok(Ok(())) => continue,
             Ok(Err(right)) => format!("lacks the rule {}", right.rule()),
