@@ -458,7 +458,9 @@ impl Bootstrap {
     }
 
     fn start(&mut self, out: &mut Vec<Output>) {
-        if let Some(bound) = self.promise.promised.as_ref().filter(|_| !self.started) {
+        if !self.started
+            && let Some(bound) = &self.promise.promised
+        {
             self.started = true;
             let members = Members { voters: bound.members.clone(), learners: Vec::new() };
             out.push(Output::Start { cluster: bound.cluster, members });

@@ -137,9 +137,9 @@ impl Instance {
                 PaxosMsg::Prepare(Prepare { n, decided_idx, n_accepted, accepted_idx: last as usize })
             }
             Body::Promise { accepted, last, suffix } => {
-                let log_sync = match suffix.filter(|_| !self.accepts()) {
-                    Some(suffix) => Some(log_sync(log, suffix)?),
-                    None => None,
+                let log_sync = match suffix {
+                    Some(suffix) if !self.accepts() => Some(log_sync(log, suffix)?),
+                    _ => None,
                 };
                 // The crate does not know that a log grows by learning, and would send what was learnt again.
                 let learnt = self.accepts() && header.decided == last;

@@ -302,9 +302,9 @@ impl Paxos {
         self.log.vote.accepted = 0;
         // The leader's lease rests on the old voters, and may still run.
         self.grant_lease(stays.then_some(ballot));
-        match self.proposer.take().filter(|_| stays) {
-            Some(proposer) => self.prepare(proposer, None),
-            None => self.follow(ballot),
+        match self.proposer.take() {
+            Some(proposer) if stays => self.prepare(proposer, None),
+            _ => self.follow(ballot),
         }
     }
 

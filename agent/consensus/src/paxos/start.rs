@@ -64,8 +64,8 @@ fn log(found: &Recovered, snapshot: &SnapshotHandle) -> Result<Log, RecoverError
 
     // This server does not need what the snapshot covers, so everything up to the last unreadable entry is left out.
     let covered = found.trailing.iter().rev().zip((1..=snapshot.index).rev());
-    let covered = covered.map_while(|((stored, record), index)| Entry::decode(record).filter(|_| *stored == index));
-    let mut entries: Vec<Entry> = covered.collect();
+    let covered = covered.take_while(|((stored, _), index)| stored == index);
+    let mut entries: Vec<Entry> = covered.map_while(|((_, record), _)| Entry::decode(record)).collect();
     let start_ballot = entries.pop().map_or(snapshot.ballot, |first| first.ballot);
     let start_index = snapshot.index - entries.len() as u64;
     entries.reverse();

@@ -75,8 +75,11 @@ impl Paxos {
 
     /// See [`Engine::compact`](crate::Engine::compact).
     pub(super) fn take_snapshot(&mut self, index: u64) {
-        let fits = self.snapshot.index < index && (self.configuration.since..=self.applied).contains(&index);
-        let Some(ballot) = self.log.ballot(index).filter(|_| fits) else { return };
+        if index <= self.snapshot.index || !(self.configuration.since..=self.applied).contains(&index) {
+            return;
+        }
+        let Some(ballot) = self.log.ballot(index) else { return };
+
         self.snapshot = SnapshotHandle { index, ballot, configuration: self.configuration.clone() };
         let sizes = self.log.between(0, index).rev().map(|(_, entry)| entry.cost());
         self.freeable = index - self.trailing.count(index, &sizes) as u64;

@@ -66,6 +66,7 @@ impl Raft {
         let node = RawNode::new(&settings(id, base.0, &config), memory, &slog::Logger::root(slog::Discard, slog::o!()))
             .map_err(|_refused| RecoverError::Contradiction)?;
 
+        let conf = handle.as_ref().map(|handle| handle.conf.clone()).unwrap_or_default();
         let names = handle.iter().flat_map(|handle| handle.names.iter().copied()).collect();
         let mut raft = Self {
             id: id.0,
@@ -76,11 +77,7 @@ impl Raft {
             timeout_chosen_for: (StateRole::Leader, u64::MAX),
             vote_ban_ticks: if restarted { config.election_ticks() + 1 } else { 0 },
             config,
-            confs: VecDeque::from([(
-                base.0,
-                handle.as_ref().map(|handle| handle.conf.clone()).unwrap_or_default(),
-                names,
-            )]),
+            confs: VecDeque::from([(base.0, conf, names)]),
             names: handle.iter().flat_map(|handle| handle.names.iter().copied()).collect(),
             undelivered: VecDeque::new(),
             delivered: base.0,
