@@ -55,7 +55,7 @@ pub(crate) fn of_gossip(diagnosis: Diagnosis, members: &[Member], facts: &Facts)
 
     // A single server may be a whole cluster, whatever `lictor join` was asked to do.
     let needs_members = !config.server || !config.join.retry_join.is_empty();
-    let join = join_error.filter(|_| needs_members).map(|(member, error)| of_join(member, &error));
+    let join = if needs_members { join_error.map(|(member, error)| of_join(member, &error)) } else { None };
     found.extend(join.filter(|join| !config.server || join.kind() != Some(ConditionKind::NoServers)));
 
     found.extend(match reachability {

@@ -196,7 +196,7 @@ impl LocalRegistry {
 
     /// When [`Self::finish`] has something to do.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        let sync = self.sync.deadline().filter(|_| !self.is_sync_stopped);
+        let sync = if self.is_sync_stopped { None } else { self.sync.deadline() };
         let response = self.unsynced.first().map(|pending| pending.expires);
         let drain = self.pending_drains.values().next().map(|drain| drain.expires);
         let write = self.applied.values().next().map(|request| request.received + SYNC_TIMEOUT);
@@ -333,7 +333,11 @@ impl LocalRegistry {
     pub(crate) fn probed(&mut self, now: Instant, run: Run, outcome: &Outcome) {
         let check = self.local.check_of_run(run);
         self.local.outcome(now, run, outcome, &mut self.local_effects);
-        let Some(check) = check.filter(|_| !self.awaited_runs.is_empty()) else { return };
+        if self.awaited_runs.is_empty() {
+            return;
+        }
+
+        let Some(check) = check else { return };
         let service = self.local.service_of_check(&check);
         // A cancelled run is followed by another, unless its check is gone.
         if service.is_none() || *outcome != Outcome::Stopped {

@@ -266,9 +266,8 @@ impl WanPool {
             let is_joined = |id| self.view.members.iter().any(|member| member.id == id && member.is_live());
             let others = lan.iter().filter(|member| member.is_live() && member.id != self.facts.node_id);
             let local = others.filter(|member| member.is_server() && !is_joined(member.id)).filter_map(pool_address);
-            local
-                .chain(self.remembered.iter().filter(|_| now < self.remembered_until).map(|server| server.address))
-                .collect()
+            let remembered: &[_] = if now < self.remembered_until { &self.remembered } else { &[] };
+            local.chain(remembered.iter().map(|server| server.address)).collect()
         };
 
         let before = missing(&self.lan);

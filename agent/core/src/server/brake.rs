@@ -129,7 +129,7 @@ impl Brake {
         for (id, absence) in &mut self.absences {
             absence.is_doubted |= doubts;
             // A single failure during an earlier mass failure has no grace.
-            if let Some(failed_at) = absence.failed_at.filter(|_| is_mass_failure) {
+            if is_mass_failure && let Some(failed_at) = absence.failed_at {
                 absence.grace_end = absence.grace_end.max(failed_at + GRACE);
             }
             let verdict = match absence.contact {

@@ -68,7 +68,10 @@ impl Claims {
                 filtered.push(member.clone());
                 continue;
             }
-            if let Some(claim) = claim.filter(|_| member.is_live()) {
+
+            if member.is_live()
+                && let Some(claim) = claim
+            {
                 let running = self.pending.remove(&member.id).filter(|pending| pending.claim == claim);
                 let first = || Pending { claim, member: member.clone(), probes: 0, due: now };
                 pending.insert(member.id, running.unwrap_or_else(first));

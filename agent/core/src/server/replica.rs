@@ -308,7 +308,7 @@ impl Replica {
 
     /// See [`Engine::fingerprint`]; `None` unless the entry is committed.
     pub(super) fn fingerprint(&self, index: Index) -> Option<u32> {
-        self.engine.fingerprint(index).filter(|_| index <= self.status.committed)
+        if index <= self.status.committed { self.engine.fingerprint(index) } else { None }
     }
 
     pub(super) const fn request_sample(&mut self, time_ms: u64, now: Instant) {
@@ -654,9 +654,10 @@ impl Replica {
     fn complete_read_index(&mut self, request_id: u64, index: Index) {
         let status = self.engine.status();
         // A quorum has confirmed this leader, so its state was current when it sent the request.
-        let confirmed = self.lease.asked_at(request_id).filter(|_| status.leading);
+        let confirmed = if status.leading { self.lease.asked_at(request_id) } else { None };
         self.view.heard = self.view.heard.max(confirmed.unwrap_or_default());
         self.lease.answered(request_id, &status);
+
         if self.catch_up.target.is_none() && self.catch_up.first.is_some_and(|(first, _)| first <= request_id) {
             self.catch_up.target = Some(index);
         }

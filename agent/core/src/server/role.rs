@@ -205,7 +205,6 @@ impl Role {
         mut rng: Rng,
         now: Instant,
     ) -> Result<Self, RoleStartError> {
-
         let engine = found.engine;
         let cluster = found.cluster;
         let me = Voter { engine, node: config.me };

@@ -197,10 +197,10 @@ impl Verifier {
             end: status.end,
             voters: voters(status).collect(),
             led: self.last_led_epoch,
-            leader: status.leader.filter(|_| status.settled),
+            leader: if status.settled { status.leader } else { None },
             committed: replica.fingerprint(status.committed).map(|fingerprint| (status.committed, fingerprint)),
             conflict: None,
-            digest_time_ms: self.schedule.time_ms.filter(|_| status.leading),
+            digest_time_ms: if status.leading { self.schedule.time_ms } else { None },
             digest: self.digest,
         };
 

@@ -145,11 +145,12 @@ impl VoterPlanner {
         if target != *current {
             return Some(target);
         }
-        let is_stable = |learner: &&Voter| {
+
+        let mut stable = current.learners.iter().filter(|learner| {
             let since = self.healthy_since.get(&learner.engine);
             since.is_some_and(|since| now.since(*since) >= rules.server_stabilization_time)
-        };
-        let learner = current.learners.iter().filter(is_stable).find(|learner| eligible.contains(learner))?;
+        });
+        let learner = stable.find(|learner| eligible.contains(learner))?;
         Some(promote(target, *learner, gossip, rules))
     }
 

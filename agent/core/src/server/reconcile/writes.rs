@@ -82,7 +82,7 @@ pub(super) fn live_member_write(member: &Member, store: &Store, roster: &Roster)
 
     // Either the name has a new owner, which inherits nothing, or the owner has a new name, and registers everything
     // again.
-    let renamed = store.node_by_id(member.id).filter(|_| same_node.is_none());
+    let renamed = if same_node.is_some() { None } else { store.node_by_id(member.id) };
     let mut ops: Vec<TxnOp> = displaced
         .into_iter()
         .chain(renamed)
@@ -94,7 +94,8 @@ pub(super) fn live_member_write(member: &Member, store: &Store, roster: &Roster)
         let register = Register { node, skip_node_update: true, service, checks: vec![health] };
         return Some(Command::Register(Box::new(register)));
     }
-    let index = stored.filter(|_| displaced.is_none()).map(|node| node.modify_index);
+
+    let index = if displaced.is_some() { None } else { stored.map(|node| node.modify_index) };
     ops.push(TxnOp::Put(TxnPut::Node(Box::new(node)), index));
     ops.extend(service.map(|service| TxnOp::Put(TxnPut::Service(Box::new(service)), None)));
     ops.push(TxnOp::Put(TxnPut::Check(Box::new(health)), None));

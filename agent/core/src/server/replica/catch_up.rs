@@ -54,7 +54,7 @@ impl CatchUp {
         let has_new_contact = std::mem::take(&mut self.has_new_contact);
         if !self.done {
             self.done = self.target.is_some_and(|index| status.applied >= index);
-            return self.first.filter(|_| self.done).map(|(_, sent_at)| sent_at);
+            return if self.done { self.first.map(|(_, sent_at)| sent_at) } else { None };
         }
         if has_new_contact {
             self.behind.get_or_insert((self.last_contact, status.told));

@@ -55,7 +55,8 @@ impl Replica {
     /// Fails the pending writes if this server will not learn their outcome soon.
     pub(super) fn fail_pending_writes(&mut self, now: Instant) {
         let deposed = !self.status.leading;
-        self.failover.deposed = self.failover.deposed.or(Some(now)).filter(|_| deposed);
+        self.failover.deposed = if deposed { self.failover.deposed.or(Some(now)) } else { None };
+
         // Even in contact with the new leader: an idle log never reaches the index of a write that it has dropped.
         let waited = self.failover.deposed.map(|since| now.since(since).max(self.view.age(now)));
         let answer = if self.disk.is_overdue() || (deposed && self.disk.has_failed()) {

@@ -22,7 +22,11 @@ impl Role {
 
 /// Why a member that is a server cannot belong to this cluster.
 fn incompatibility(member: &Member, ours: Uuid) -> Option<String> {
-    let tags = ServerTags::of(member).filter(|_| member.is_live())?;
+    if !member.is_live() {
+        return None;
+    }
+
+    let tags = ServerTags::of(member)?;
     let Some(theirs) = tags.cluster else {
         return tags.algorithm.fits(ours).err().map(|mismatch| format!("is refused: {mismatch}"));
     };

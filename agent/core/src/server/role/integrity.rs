@@ -31,7 +31,9 @@ impl Role {
     }
 
     pub(crate) fn receive_report(&mut self, report: ReplicaReport, now: Instant) {
-        if let Some(replica) = self.replica.as_mut().filter(|_| Some(report.cluster) == self.cluster) {
+        if Some(report.cluster) == self.cluster
+            && let Some(replica) = &mut self.replica
+        {
             self.verifier.receive(report, replica, now);
         }
     }

@@ -17,8 +17,8 @@ impl Role {
         let needed = self.needs_removal();
         let successor = self.successor(now);
         let Some(replica) = &mut self.replica else { return false };
-        let status = replica.status();
-        if let Some(successor) = successor.filter(|_| needed && offer && status.leading) {
+        let may_offer = needed && offer && replica.status().leading;
+        if may_offer && let Some(successor) = successor {
             // Refused while a change runs; it is offered again.
             let _ = replica.transfer(successor, now, effects);
         }

@@ -103,13 +103,8 @@ impl Role {
                 let level = FEATURE_LEVEL;
                 let behind = self.server_levels().into_iter().find(|server| server.level < Some(level));
                 let refused = behind.map(|server| OperationError::NotUpgraded { server: server.name, level });
-                self.begin_operation(
-                    ticket,
-                    Goal::Finish,
-                    refused.filter(|_| self.feature_level() < level),
-                    now,
-                    effects,
-                );
+                let refused = if self.feature_level() < level { refused } else { None };
+                self.begin_operation(ticket, Goal::Finish, refused, now, effects);
             }
         }
     }

@@ -36,7 +36,9 @@ pub(super) struct Schedule {
 impl Schedule {
     /// Has the replica take a digest at this log time, once: each report of the leader repeats the time.
     pub(super) fn request_digest(&mut self, time_ms: Option<u64>, replica: &mut Replica, now: Instant) {
-        if let Some(time_ms) = time_ms.filter(|_| time_ms != self.time_ms) {
+        if time_ms != self.time_ms
+            && let Some(time_ms) = time_ms
+        {
             self.time_ms = Some(time_ms);
             replica.request_sample(time_ms, now);
         }
@@ -46,7 +48,11 @@ impl Schedule {
 impl Verifier {
     /// On the leader: requests the next digest if it is due.
     pub(super) fn schedule_digest(&mut self, replica: &mut Replica, now: Instant) {
-        let Some(now_ms) = replica.log_time(now).filter(|_| !self.peers.is_empty()) else { return };
+        if self.peers.is_empty() {
+            return;
+        }
+        let Some(now_ms) = replica.log_time(now) else { return };
+
         let time_ms = now_ms.saturating_add(LEAD_TIME.as_millis() as u64);
         let mut present = self.peers.keys().filter_map(|peer| self.present_peer(*peer, now));
         let is_incomplete = present.any(|peer| peer.agrees.is_none());
@@ -83,7 +89,7 @@ impl Verifier {
     /// Only the server that is ahead can see a conflict, and reports it to the other.
     pub(super) fn find_conflict(&self, report: &ReplicaReport, replica: &Replica) -> Option<Index> {
         let differs = |(index, theirs): &(Index, u32)| replica.fingerprint(*index).is_some_and(|own| own != *theirs);
-        let reported = report.conflict.filter(|_| report.echo == Some(self.nonce));
+        let reported = if report.echo == Some(self.nonce) { report.conflict } else { None };
         report.committed.filter(differs).map(|(index, _)| index).or(reported)
     }
 

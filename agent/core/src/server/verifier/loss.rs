@@ -40,12 +40,16 @@ impl Verifier {
 
     /// Looks for a bound, and confirms the log once it reaches that.
     pub(super) fn confirm(&mut self, status: &Status, now: Instant) -> Result<(), DivergenceError> {
+        let Some(mut loss) = self.loss else { return Ok(()) };
         // After a start, the members are known only once the log is replayed.
-        let Some(mut loss) = self.loss.filter(|_| status.applied >= status.committed) else { return Ok(()) };
+        if status.applied < status.committed {
+            return Ok(());
+        }
         // No other voter could have the lost entries.
         if self.integrity == Integrity::Shortened && voters(status).eq([self.own_id]) {
             return Err(DivergenceError::Shortened);
         }
+
         let reports = self.peers.keys().filter_map(|peer| self.present_peer(*peer, now)).map(|peer| &peer.report);
         let of_leaders = reports.filter(|report| report.led >= Some(loss.epoch)).map(|report| report.end);
         loss.bound = of_leaders.chain(self.longest_voter_log(status, now)).chain(loss.bound).min();
