@@ -355,16 +355,15 @@ fn refused_read(refused: Denied, caller: &Caller, permission: Permission) -> Rep
 pub(crate) fn bootstrap_reset<H: Host>(host: &H, command: &mut AclCommand) -> Result<(), Reply> {
     let since = host.view().store.acl().bootstrapped();
     let AclCommand::Bootstrap { reset, .. } = command else { return Ok(()) };
-    match host.reset_file(since).filter(|_| since != Index(0)) {
+    match host.reset_file(since) {
+        _ if since == Index(0) => *reset = None,
         Some(specified) if specified != since => {
             let reason = format!("Invalid bootstrap reset index (specified {specified}, reset index: {since})");
-            Err(Reply::text(500, reason))
+            return Err(Reply::text(500, reason));
         }
-        specified => {
-            *reset = specified;
-            Ok(())
-        }
+        specified => *reset = specified,
     }
+    Ok(())
 }
 
 /// Checks that the caller may have this agent perform an action.

@@ -132,9 +132,12 @@ async fn start<H: Host>(host: &H, store: &Store, mut connection: Connection) -> 
         _ => {}
     }
 
+    if connection.addresses.len() > ADDRESSES_MAX {
+        return Err(BridgeError::Addresses);
+    }
     let known = current.as_ref().map_or(&[][..], Consul::addresses);
     let mut result = Err(BridgeError::Addresses);
-    for address in connection.addresses.iter().filter(|_| connection.addresses.len() <= ADDRESSES_MAX) {
+    for address in &connection.addresses {
         let single = Connection { addresses: vec![address.clone()], index: 0, ..connection.clone() };
         match verify_server(host, single, current.is_some()).await {
             // The failure of one server must not prevent a new token.

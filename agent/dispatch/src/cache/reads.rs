@@ -14,11 +14,11 @@ use lictor_api::acl::Permissions;
 use lictor_api::call::{Consistency, Method, Params, Plan, Read, Reply, Subject};
 use lictor_api::http::answer::{self, Freshness};
 use lictor_api::http::meta::{KNOWN_LEADER, LAST_CONTACT, ResponseKind, ResponseMeta};
+use lictor_api::http::options;
 use lictor_api::http::properties::Property;
 use lictor_api::http::staleness::AgeLimits;
 use lictor_api::http::wan::MISSING;
 use lictor_api::http::wire::buckets;
-use lictor_api::http::{Context, options};
 use lictor_api::hub;
 use lictor_base::time::Instant;
 use lictor_catalog::model::folded;
@@ -245,12 +245,8 @@ impl<'a, H: Host> CacheableRead<'a, H> {
                 }
                 let permissions = if is_incomplete { None } else { cached_permissions(host, &request.secret) };
                 permissions.and_then(|permissions| {
-                    CachedResponse::new(
-                        &*self.merged_reply(reply, &permissions)?,
-                        permissions,
-                        sent..=evaluated,
-                        host.now(),
-                    )
+                    let merged = self.merged_reply(reply, &permissions)?;
+                    CachedResponse::new(&merged, permissions, sent..=evaluated, host.now())
                 })
             }
         };
@@ -327,16 +323,7 @@ impl<'a, H: Host> CacheableRead<'a, H> {
     fn view_read(&self) -> Option<(Scope, Read)> {
         let Self { host, request, .. } = *self;
 
-        let context = Context {
-            view: &host.view(),
-            local: &host.local(),
-            facts: host.facts(),
-            now: host.now(),
-            unix_ms: host.unix_ms(),
-            speaker: &host.resolver().anyone(),
-            properties: request.route.properties,
-        };
-        let Ok(Plan::Read(read)) = (request.route.handler)(&context, request.call, &request.rest) else { return None };
+        let Plan::Read(read) = request.plan(host, &host.view(), &host.resolver().anyone()) else { return None };
 
         let (name, scope): (_, fn(String) -> Scope) = match &read.subject {
             Subject::Catalog(Query::HealthService { name, .. } | Query::ServiceNodes { name, .. }) => {

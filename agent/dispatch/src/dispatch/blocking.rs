@@ -58,7 +58,7 @@ pub(super) async fn wait<H: Host>(
     let waits_here = request.hops == 0 && host.view().is_outdated(host.now());
 
     loop {
-        let ahead = host.view().leader_ahead(host.now()).filter(|_| is_replicated);
+        let ahead = if is_replicated { host.view().leader_ahead(host.now()) } else { None };
         if let Some(leader) = ahead
             && let done @ Attempt::Done(_) = forward_to_leader(host, request, leader).await
         {

@@ -200,7 +200,9 @@ async fn proxy<H: Host>(host: &H, request: &RequestContext<'_>, read: Read, requ
                 Err(_) => {}
             }
             service.proxy = proxy.to_json();
-            watch = meta.index.filter(|_| meta.kind == ResponseKind::Success).map(|index| (path, params, index));
+            if meta.kind == ResponseKind::Success {
+                watch = meta.index.map(|index| (path, params, index));
+            }
         }
 
         let hash = wire::content_hash(&service);

@@ -58,15 +58,14 @@ async fn read_or_wait<H: Host>(host: &H, state: &State, read: &LeafRead) -> Repl
                     state.leaves.insert(issued, host.unix_ms(), &mut host.rng())
                 }
                 // Without servers, a certificate that is due for renewal still serves.
-                Err(refusal) => match state.leaves.failed(
-                    &read.service,
-                    String::from_utf8_lossy(&refusal.body).into(),
-                    host.now(),
-                    host.unix_ms(),
-                ) {
-                    Some(cached) if ResponseKind::of(&refusal) == ResponseKind::ServerError && min_index == 0 => cached,
-                    _ => return refusal,
-                },
+                Err(refusal) => {
+                    let cause = String::from_utf8_lossy(&refusal.body).into();
+                    let is_outage = ResponseKind::of(&refusal) == ResponseKind::ServerError;
+                    match state.leaves.failed(&read.service, cause, host.now(), host.unix_ms()) {
+                        Some(cached) if is_outage && min_index == 0 => cached,
+                        _ => return refusal,
+                    }
+                }
             },
         };
 
@@ -76,10 +75,8 @@ async fn read_or_wait<H: Host>(host: &H, state: &State, read: &LeafRead) -> Repl
         }
 
         let is_current = || {
-            state
-                .leaves
-                .current(&read.service, roots, host.now(), host.unix_ms())
-                .is_some_and(|cached| Arc::ptr_eq(&cached, &current))
+            let cached = state.leaves.current(&read.service, roots, host.now(), host.unix_ms());
+            cached.is_some_and(|cached| Arc::ptr_eq(&cached, &current))
         };
         let due = async {
             while host.now() < until && is_current() {
@@ -94,7 +91,8 @@ async fn read_or_wait<H: Host>(host: &H, state: &State, read: &LeafRead) -> Repl
 async fn issue<H: Host>(host: &H, read: &LeafRead, hosts: Hosts) -> Result<CachedLeaf, Reply> {
     let seen = host.now();
     let reply = next_response(host, ROOTS, "", &mut Cursor::new(RETRY)).await;
-    let roots = RootsVersion { index: reply.index().filter(|_| reply.status == 200).ok_or(reply)?, seen };
+    let index = if reply.status == 200 { reply.index() } else { None };
+    let roots = RootsVersion { index: index.ok_or(reply)?, seen };
 
     let key = host.generate_key().map_err(|error| Reply::text(500, error.to_string()))?;
     let request = signing_request(&read.service, &key.public, read.token.reveal());
@@ -107,16 +105,8 @@ async fn issue<H: Host>(host: &H, read: &LeafRead, hosts: Hosts) -> Result<Cache
 
     let date = |text| wire::read_rfc3339(text).ok_or_else(|| Reply::text(500, "the leader's certificate has no dates"));
     let dates = date(&leaf.valid_after)?..date(&leaf.valid_before)?;
-    Ok(CachedLeaf {
-        leaf: leaf.with_key(&key.private),
-        dates,
-        roots,
-        hosts,
-        issued,
-        renew_at,
-        expires: issued + life,
-        delay,
-    })
+    let leaf = leaf.with_key(&key.private);
+    Ok(CachedLeaf { leaf, dates, roots, hosts, issued, renew_at, expires: issued + life, delay })
 }
 
 /// Watches the roots from the first certificate on. Never returns.

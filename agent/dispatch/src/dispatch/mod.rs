@@ -175,26 +175,16 @@ pub(crate) async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded, bat
             return Answered::Reply(Reply::text(403, NOT_FORWARDED));
         }
         Found::Route(route, _) if !accepts_body(host, &call, route.body) => {
-            return Answered::Reply(client::with_age(
-                host,
-                answer::too_large(call.body.len(), route.body, host.facts()),
-            ));
+            let refusal = answer::too_large(call.body.len(), route.body, host.facts());
+            return Answered::Reply(client::with_age(host, refusal));
         }
         Found::Route(route, rest) => {
             let secret = call.secret().to_owned();
             let begun = host.now();
             let deadline = deadline(host, budget_ms);
             rewritten = wan::rewritten(host, route, &call);
-            RequestContext {
-                call: rewritten.as_deref().unwrap_or(&call),
-                route,
-                rest,
-                secret,
-                hops,
-                begun,
-                deadline,
-                batched,
-            }
+            let call = rewritten.as_deref().unwrap_or(&call);
+            RequestContext { call, route, rest, secret, hops, begun, deadline, batched }
         }
     };
 

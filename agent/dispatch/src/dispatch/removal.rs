@@ -132,9 +132,6 @@ pub(super) async fn with_owners<H: Host>(host: &H, request: &RequestContext<'_>,
         _ => format!("{} nodes, among them {}", names.len(), names[..NAMED_NODES_MAX].join(", ")),
     };
     let remedy = "send the request to that agent, or use `lictor services deregister -id=ID -node=NAME`";
-    Reply::text(
-        404,
-        format!("{} The instance is registered on {nodes}: {remedy}.", String::from_utf8_lossy(&reply.body)),
-    )
-    .with(OTHER_NODES, names.len().to_string())
+    let text = format!("{} The instance is registered on {nodes}: {remedy}.", String::from_utf8_lossy(&reply.body));
+    Reply::text(404, text).with(OTHER_NODES, names.len().to_string())
 }

@@ -17,7 +17,6 @@ pub(crate) async fn respond<H: Host>(
     caller: &Caller,
     topic: WanTopic,
 ) -> Attempt<Reply> {
-
     let status = host.state().federation().status(host.now());
     let show = match topic {
         WanTopic::Keys => return keys::respond(host, request).await,

@@ -221,12 +221,8 @@ fn visibility_gaps(
     let Some(meta) = response else {
         let output = "No server has responded, so the troubles of services and of other agents are unknown.";
         let remedy = "Run `lictor doctor` on this machine.";
-        return vec![WireTrouble::of_visibility(
-            WireTrouble::NO_CATALOG,
-            "Catalog unavailable",
-            output.to_owned(),
-            remedy,
-        )];
+        let title = "Catalog unavailable";
+        return vec![WireTrouble::of_visibility(WireTrouble::NO_CATALOG, title, output.to_owned(), remedy)];
     };
 
     let mut found = Vec::new();

@@ -50,6 +50,11 @@ impl<'a> RequestContext<'a> {
 
     /// Runs the route's handler, which has no effects.
     pub(crate) fn plan<H: Host>(&self, host: &H, view: &View, caller: &Caller) -> Plan {
+        self.try_plan(host, view, caller).unwrap_or_else(Plan::Answer)
+    }
+
+    /// As [`Self::plan`], with the handler's refusal as the error.
+    pub(crate) fn try_plan<H: Host>(&self, host: &H, view: &View, caller: &Caller) -> Result<Plan, Reply> {
         let local = host.local();
         let context = Context {
             view,
@@ -60,7 +65,7 @@ impl<'a> RequestContext<'a> {
             speaker: caller,
             properties: self.route.properties,
         };
-        (self.route.handler)(&context, self.call, &self.rest).unwrap_or_else(Plan::Answer)
+        (self.route.handler)(&context, self.call, &self.rest)
     }
 
     /// Whether this request may be repeated if its response is lost.

@@ -91,17 +91,19 @@ pub(crate) fn protected<H: Host>(host: &H, node: Option<&str>) -> Option<Vec<Ser
 pub(crate) fn list<H: Host>(host: &H, call: &Call, caller: &Caller) -> Reply {
     let view = host.view();
     let permissions = RecordingAuthorizer::new(&caller.may);
-    let is_named = |key, name: &str| call.params.get(key).is_none_or(|wanted| folded(wanted) == folded(name));
-    let is_service = |name: &str| is_named("service", name) && permissions.service_read(name);
+    let is_service = |name: &str| is_named(call, "service", name) && permissions.service_read(name);
     let is_selected = |check: &Check| {
-        let has_service = || match &*check.service_name {
+        if !is_named(call, "node", &check.node) {
+            return false;
+        }
+        let has_service = match &*check.service_name {
             "" => {
                 !call.params.has("service")
                     || view.store.services_of(&check.node).any(|instance| is_service(&instance.name))
             }
             service => is_service(service),
         };
-        is_named("node", &check.node) && has_service() && permissions.node_read(&check.node)
+        has_service && permissions.node_read(&check.node)
     };
 
     let mut tally = host.state().monitoring().tally();
@@ -119,4 +121,9 @@ pub(crate) fn list<H: Host>(host: &H, call: &Call, caller: &Caller) -> Reply {
 
     let reply = Reply::json(http::wire::shown(&polls, http::pretty(host.facts(), call)));
     if permissions.left_out() && caller.hears_of_filters() { reply.with(FILTERED, "true") } else { reply }
+}
+
+/// Whether the parameter `key` is absent or selects `name`.
+fn is_named(call: &Call, key: &str, name: &str) -> bool {
+    call.params.get(key).is_none_or(|wanted| folded(wanted) == folded(name))
 }

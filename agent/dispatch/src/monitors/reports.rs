@@ -14,10 +14,9 @@ use lictor_api::http::wire::WireTrouble;
 use lictor_api::http::{self, reports};
 use lictor_catalog::acl::{Access, RecordingAuthorizer, Resource};
 use lictor_catalog::health::Target;
-use lictor_catalog::{Authorizer as _, Service, Store};
+use lictor_catalog::{Authorizer as _, Store};
 use lictor_core::unserved::Unserved;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 const LISTED_MAX: usize = 200;
 
@@ -81,8 +80,10 @@ fn list<H: Host>(host: &H, store: &Store, tally: &Tally, call: &Call, caller: &C
     let trouble = |(target, description): (&Target, String)| {
         let check = target.check();
         let name = check.service_name.folded();
-        let is_peer = |peer: &&Arc<Service>| peer.name.folded() == name && caller.may.node_read(&peer.node);
-        let size = *sizes.entry(name.clone()).or_insert_with(|| store.endpoints_of(&name).filter(is_peer).count());
+        let size = *sizes.entry(name.clone()).or_insert_with(|| {
+            let peers = store.endpoints_of(&name).filter(|peer| peer.name.folded() == name);
+            peers.filter(|peer| caller.may.node_read(&peer.node)).count()
+        });
         let instance = store.service(&check.node, &check.service_id)?;
         Some(WireTrouble::of_callers(store.node(&check.node)?, instance, size, &description))
     };
@@ -93,12 +94,8 @@ fn list<H: Host>(host: &H, store: &Store, tally: &Tally, call: &Call, caller: &C
 
     if failures.next().is_some() {
         let output = format!("More than {LISTED_MAX} instances fail for their callers.");
-        troubles.push(WireTrouble::of_visibility(
-            "more-reports",
-            "Reports incomplete",
-            output,
-            "Run `lictor check votes`.",
-        ));
+        let remedy = "Run `lictor check votes`.";
+        troubles.push(WireTrouble::of_visibility("more-reports", "Reports incomplete", output, remedy));
     }
 
     let reply = Reply::json(http::wire::shown(&troubles, http::pretty(host.facts(), call)));

@@ -117,7 +117,8 @@ pub fn issuer<H: Host>(
         return Err(EnrolmentError::Elsewhere);
     }
 
-    let authority = view.store.signer().filter(|_| view.caught_up).ok_or(Unserved::NotCaughtUp)?;
+    let signer = if view.caught_up { view.store.signer() } else { None };
+    let authority = signer.ok_or(Unserved::NotCaughtUp)?;
     // Its root may have been replaced by a restore, and the agent's token deleted.
     if view.is_outdated(host.now()) {
         return Err(Unserved::NoLeader.into());

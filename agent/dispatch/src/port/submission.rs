@@ -31,10 +31,8 @@ pub(super) async fn submit<H: Host>(
         Ok(command) => command,
         // As an outcome, so that the agent logs the reason.
         Err(reason) => {
-            return Submitted::Applied(Outcome::Refused(Refusal::Denied {
-                why: reason.to_string(),
-                rule: String::new(),
-            }));
+            let refusal = Refusal::Denied { why: reason.to_string(), rule: String::new() };
+            return Submitted::Applied(Outcome::Refused(refusal));
         }
     };
 

@@ -158,7 +158,8 @@ impl LeafCache {
                 && now + RENEWAL_DELAY_MAX < old.expires;
             // The old root may no longer be trusted, which is worse than a small skew.
             let is_far_off = !new.dates.contains(&unix_ms.saturating_add(SKEW_MAX_MS));
-            if let Some((renew_at, _)) = retry.filter(|_| is_better && (is_alike || is_far_off)) {
+            let keeps_old = is_better && (is_alike || is_far_off);
+            if keeps_old && let Some((renew_at, _)) = retry {
                 new = CachedLeaf {
                     leaf: old.leaf.clone(),
                     dates: old.dates.clone(),

@@ -263,8 +263,9 @@ impl Timeouts {
         if !store.is_optional(service) {
             return store.shared_instances(service).filter_map(of_instance).max();
         }
-        let passes_tests = |instance| of_instance(instance) == Some(now);
-        if !by_heartbeat && store.services_of(SHARED_NODE).any(passes_tests) { Some(now) } else { self.heard }
+        let passes_tests =
+            !by_heartbeat && store.services_of(SHARED_NODE).any(|instance| of_instance(instance) == Some(now));
+        if passes_tests { Some(now) } else { self.heard }
     }
 }
 
@@ -275,7 +276,8 @@ fn removal_limit(store: &Store, check: &Check, default: Option<Duration>) -> Opt
         store.check(SHARED_NODE, &CheckId::maintenance_of(&check.service_id)).is_none()
             && store.shared_checks(&check.service_id).iter().all(|other| own(other).is_none())
     };
-    own(check).or_else(|| default.filter(|_| takes_default())).map(|limit| limit.max(DEREGISTER_AFTER_MIN))
+    let limit = own(check).or_else(|| if default.is_some() && takes_default() { default } else { None });
+    limit.map(|limit| limit.max(DEREGISTER_AFTER_MIN))
 }
 
 #[cfg(test)]

@@ -100,13 +100,11 @@ fn last_change<H: Host>(host: &H) -> Option<Index> {
 
 /// This node's registration, from a server that is in contact with a leader.
 async fn poll<H: Host>(host: &H, position: &Position) -> Option<Registration> {
-    let set_responding = |servers| servers::table(host).set_responding(servers);
     if forward::follows_log(host) {
-        set_responding(Vec::new());
+        servers::table(host).set_responding(Vec::new());
         return views::registration(host, Some(&host.facts().node_name)).ok();
     }
 
-    let is_current = |registration: &Registration| registration.stamp.age < OUTDATED_AFTER;
     let failed = failed_servers(host);
     let mut live = servers::addresses(host);
     live.retain(|server| !failed.contains(server));
@@ -115,7 +113,7 @@ async fn poll<H: Host>(host: &H, position: &Position) -> Option<Registration> {
     if let Ok(registration) =
         servers::send(host, policy, |link| async move { link.registration(READ_TIMEOUT).await }, judge).await
     {
-        set_responding(Vec::new());
+        servers::table(host).set_responding(Vec::new());
         return Some(registration);
     }
 
@@ -125,8 +123,12 @@ async fn poll<H: Host>(host: &H, position: &Position) -> Option<Registration> {
         position.is_same_cluster(&response.stamp).then_some((*server, response))
     };
     let responses: Vec<_> = join_all(failed.iter().take(FAILED_MAX).map(probe)).await.into_iter().flatten().collect();
-    set_responding(responses.iter().map(|(server, _)| *server).collect());
+    servers::table(host).set_responding(responses.iter().map(|(server, _)| *server).collect());
     responses.into_iter().map(|(_, registration)| registration).find(is_current)
+}
+
+fn is_current(registration: &Registration) -> bool {
+    registration.stamp.age < OUTDATED_AFTER
 }
 
 /// The servers that gossip lists as failed, in random order.

@@ -55,11 +55,13 @@ async fn delete_expired<H: Host>(host: &H) {
 
     let write = |command| host.write(command, host.now() + CALL_TIMEOUT);
     for batch in tokens.chunks(DELETIONS_MAX) {
-        // The token may have been replaced meanwhile by another with the same accessor.
-        let is_stored = |token: &&Arc<Token>| host.view().store.acl().token(token.accessor) == Some(token);
-        let delete = |token: &Arc<Token>| write(Command::Acl(AclCommand::Delete(AclKey::Token(token.accessor))));
-        let due = batch.iter().filter(|token| is_due(token.created_ms, token.expires_ms));
-        let writes: Vec<_> = due.filter(is_stored).map(delete).collect();
+        let mut writes = Vec::new();
+        for token in batch.iter().filter(|token| is_due(token.created_ms, token.expires_ms)) {
+            // The token may have been replaced meanwhile by another with the same accessor.
+            if host.view().store.acl().token(token.accessor) == Some(token) {
+                writes.push(write(Command::Acl(AclCommand::Delete(AclKey::Token(token.accessor)))));
+            }
+        }
         join_all(writes).await;
     }
 

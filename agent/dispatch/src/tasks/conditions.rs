@@ -106,7 +106,11 @@ pub async fn run<H: Host, F: Future<Output = Vec<Condition>>>(
 
 /// The leader watches the schedule of backups, since a saver's own checks vanish when its agent leaves.
 fn overdue_backup(view: &View, unix_ms: u64) -> Option<Condition> {
-    let row = view.store.key(BackupSchedule::KEY).filter(|_| view.leading && !view.store.defers_to_consul())?;
+    if !view.leading || view.store.defers_to_consul() {
+        return None;
+    }
+
+    let row = view.store.key(BackupSchedule::KEY)?;
     let schedule: BackupSchedule = serde_json::from_slice(row.entry().value).ok()?;
     let detail = format!("the last scheduled backup began at {}", rfc3339(schedule.last_snapshot_unix_ms));
     (unix_ms > schedule.overdue_unix_ms).then(|| Condition::new(ConditionKind::BackupOverdue, detail))
@@ -194,10 +198,8 @@ fn of_federation<H: Host>(host: &H) -> Vec<Condition> {
         Some(Condition::new(ConditionKind::ReplicationBlocked, BLOCKED))
     };
 
-    [lost, replication, returned, vault, duplicate_datacenter(host, &view.members).or(ambiguous)]
-        .into_iter()
-        .flatten()
-        .collect()
+    let duplicate = duplicate_datacenter(host, &view.members).or(ambiguous);
+    [lost, replication, returned, vault, duplicate].into_iter().flatten().collect()
 }
 
 /// Finds servers in the WAN that have this datacenter's name, and are not in its cluster.

@@ -100,11 +100,8 @@ async fn report_silence<H: Host>(host: &H, state: &State) {
             is_follower_overloaded = false;
         }
 
-        host.pause(
-            (collected_at + collected_at.until_tick(timing.collection_interval())).since(host.now()),
-            leadership,
-        )
-        .await;
+        let next_collection = collected_at + collected_at.until_tick(timing.collection_interval());
+        host.pause(next_collection.since(host.now()), leadership).await;
     }
 }
 

@@ -167,8 +167,10 @@ async fn request_list<H: Host>(
     let Some((ours, theirs)) = ours.zip(foreign.first().map(|list| list.cluster)) else { return Err(error) };
     // A copy for staging may get the address of one failed server. A replacement has half of its servers there, or half
     // of the addresses.
-    let count = |cluster| foreign.iter().filter(|list| list.cluster == cluster).count();
-    let is_in_place = |list: &ServerList| 2 * count(list.cluster) >= addresses.len().min(list.servers.len());
+    let is_in_place = |list: &ServerList| {
+        let count = foreign.iter().filter(|other| other.cluster == list.cluster).count();
+        2 * count >= addresses.len().min(list.servers.len())
+    };
     let successor = foreign.iter().find(|list| is_in_place(list) && replaces(host, list, ours));
     successor.cloned().ok_or(SearchError::OtherCluster { ours, theirs })
 }

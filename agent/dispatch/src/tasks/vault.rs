@@ -50,9 +50,10 @@ pub(crate) async fn run<H: Host>(host: &H, state: &State, first: Option<&CaSetti
 /// Returns the time until the next step.
 async fn step<H: Host>(host: &H, first: Option<&CaSettings>) -> Result<Duration, ProviderError> {
     let view = host.view();
-    let Some(ca) = ca::from_store(host, &view.store).filter(|_| view.leading) else { return Ok(INTERVAL) };
+    let Some(ca) = ca::from_store(host, &view.store) else { return Ok(INTERVAL) };
+
     let (command, interval) = match (view.store.authority().zip(view.store.signer()), first) {
-        _ if wan::is_secondary(host, &view.store) => return Ok(INTERVAL),
+        _ if !view.leading || wan::is_secondary(host, &view.store) => return Ok(INTERVAL),
         (None, Some(first)) => (ca.configure(first, false).await?, INTERVAL_MIN),
         (Some((root, signer)), _) if provider::uses_vault(&view.store) => {
             let settings = provider::stored(&view.store)?;

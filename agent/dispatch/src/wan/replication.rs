@@ -107,7 +107,7 @@ pub async fn run<H: Host, E: Display>(host: &H, generate: impl Fn() -> Result<In
                 if may_sign {
                     let is_set_up = host.view().store.signer().is_some();
                     next_signing =
-                        host.now() + unsigned.as_ref().filter(|_| is_set_up).map_or(Duration::ZERO, |_| SIGNING_DELAY);
+                        host.now() + if is_set_up && unsigned.is_some() { SIGNING_DELAY } else { Duration::ZERO };
                     federation.replication().vault = unsigned
                         .map(|error| crate::tasks::vault::condition(&host.view().store, &error, host.unix_ms()));
                 }
@@ -164,7 +164,6 @@ async fn copy<H: Host>(
     federation: &Federation,
     generate: &impl Fn() -> Result<IntermediateKey, Error>,
 ) -> Result<Option<Error>, Error> {
-
     let restore = host.view().store.last_restore();
     let known = version(&host.view().store);
     let is_first = host.view().store.replication().is_none_or(|copy| copy.cluster.is_none());
@@ -262,8 +261,9 @@ async fn start<H: Host>(
     let is_restored =
         offered.restore.is_some() && version(&view.store).is_none_or(|known| known.restore != offered.restore);
     let is_related = if offered.restore.is_some_and(is_foreign) { Some(false) } else { is_related };
-    let is_same = |cluster| {
-        is_related.filter(|_| is_restored).unwrap_or_else(|| Lineage::of(cluster) == Lineage::of(offered.cluster))
+    let is_same = |cluster| match is_related {
+        Some(is_related) if is_restored => is_related,
+        _ => Lineage::of(cluster) == Lineage::of(offered.cluster),
     };
     if known.is_some_and(|known| known.is_none_or(is_same)) {
         return Ok(());

@@ -124,10 +124,8 @@ async fn examine<H: Host>(host: &H, mut status: WanStatus, earlier_index: u64) -
 
     for datacenter in restored_secondaries(&host.view().store).filter(|name| !status.names(own).contains(name)) {
         let remedy = "join it with `lictor join -wan`, or delete the token if it is gone";
-        findings.add(
-            ConditionKind::SecondaryStalled,
-            format!("{datacenter} has a replication token, but is not in the WAN: {remedy}"),
-        );
+        let detail = format!("{datacenter} has a replication token, but is not in the WAN: {remedy}");
+        findings.add(ConditionKind::SecondaryStalled, detail);
     }
 
     for ((datacenter, _), report) in status.datacenters.into_iter().zip(reports) {
@@ -145,10 +143,8 @@ async fn examine<H: Host>(host: &H, mut status: WanStatus, earlier_index: u64) -
             Ok(Report { source_datacenter: source, configured_primary, .. }) => {
                 if expects_copies || configured_primary.is_some() {
                     let source = if source.is_empty() { "no other datacenter" } else { &source };
-                    findings.add(
-                        ConditionKind::TwoPrimaries,
-                        format!("{own} is a primary, but {datacenter} copies {source}"),
-                    );
+                    let detail = format!("{own} is a primary, but {datacenter} copies {source}");
+                    findings.add(ConditionKind::TwoPrimaries, detail);
                 }
                 continue;
             }
@@ -161,11 +157,8 @@ async fn examine<H: Host>(host: &H, mut status: WanStatus, earlier_index: u64) -
         if let Some(problem) = &problem {
             findings.add(ConditionKind::SecondaryStalled, format!("{datacenter}: {problem}"));
         }
-        findings.secondaries.push(SecondaryStatus {
-            datacenter,
-            replicated_index,
-            problem: problem.unwrap_or_default(),
-        });
+        let problem = problem.unwrap_or_default();
+        findings.secondaries.push(SecondaryStatus { datacenter, replicated_index, problem });
     }
     findings
 }

@@ -59,7 +59,7 @@ pub(crate) async fn update<H: Host>(
 
     let rows = view.store.shared_rows();
     let version = version(&view);
-    let base = base.filter(|_| known.is_some_and(|known| known.restore == version.restore));
+    let base = if known.is_some_and(|known| known.restore == version.restore) { base } else { None };
     let is_full = base.is_none();
     let changes = rows.changes_since(&base.unwrap_or_default());
     sent.insert(version, rows);

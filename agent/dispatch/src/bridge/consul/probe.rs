@@ -55,7 +55,7 @@ impl<H: Host> Consul<'_, H> {
             join_all(self.addresses().iter().map(|address| read(address))).await;
             self.link.divide(servers::addresses(self.host).len());
             let shortage = self.shortage(0);
-            if let Some(shortage) = shortage.as_ref().filter(|_| !was_short) {
+            if !was_short && let Some(shortage) = &shortage {
                 tracing::warn!(target: "lictor_api::forward", "{shortage}");
             }
             was_short = shortage.is_some();

@@ -13,7 +13,6 @@ use crate::admission::state::Class;
 use crate::forward::{RequestContext, Wait, confirmed_view, with_retries};
 use crate::host::{Attempt, Host, Operation, await_store, sleep, unless};
 use lictor_api::call::{Call, Method, Plan, Reply};
-use lictor_api::http::Context;
 use lictor_catalog::bridge::{MIRROR, Phase};
 use lictor_catalog::mesh::Kind;
 use lictor_catalog::model::{CheckId, SERF_HEALTH, Sequencer};
@@ -107,7 +106,9 @@ async fn forward<H: Host>(host: &H, request: &RequestContext<'_>, has_copy: bool
         }
 
         // Wait for the local copy, so that the caller reads its own write.
-        if let Some(before) = before.filter(|_| reply.status == 200) {
+        if reply.status == 200
+            && let Some(before) = before
+        {
             let version = copy_version(request, &reply);
             await_store(host, COPY_TIMEOUT, |store| version(store) != version(&before.store)).await;
         }
@@ -150,19 +151,7 @@ fn copy_version(request: &RequestContext<'_>, reply: &Reply) -> impl Fn(&Store) 
 
 /// What this server would do with a request, whatever its token.
 fn local_plan<H: Host>(host: &H, request: &RequestContext<'_>) -> Result<Plan, Reply> {
-    let view = &host.view();
-    let local = &host.local();
-    let speaker = &host.resolver().anyone();
-    let context = Context {
-        view,
-        local,
-        facts: host.facts(),
-        now: host.now(),
-        unix_ms: host.unix_ms(),
-        speaker,
-        properties: request.route.properties,
-    };
-    (request.route.handler)(&context, request.call, &request.rest)
+    request.try_plan(host, &host.view(), &host.resolver().anyone())
 }
 
 /// Consul's response, or this server's own refusal.
@@ -231,22 +220,21 @@ async fn new_session<H: Host>(host: &H, consul: &Consul<'_, H>, request: &Reques
     let local = host.local();
     let member = local.members.iter().find(|member| member.name == session.node && member.is_live());
     let is_client = member.is_some_and(|member| !member.is_server());
-    let checks = || session.node_checks.iter().chain(session.service_checks.iter().map(|check| &check.id));
+    let checks = Vec::from_iter(session.node_checks.iter().chain(session.service_checks.iter().map(|check| &check.id)));
 
     let path = format!("health/node/{}", escape(&session.node));
     let mut liveness = SERF_HEALTH;
     for _ in 0..MIRROR_POLLS {
         let (mirrored, _) = consul.get(&path, 0).await.map_err(|error| Reply::text(500, error.to_string()))?;
-        let find = |id: &str| mirrored.as_array()?.iter().find(|check| check["CheckID"] == id);
         // A check that has just been registered, or has just recovered.
         let lags = |id: &CheckId| {
             id.as_str() != SERF_HEALTH
-                && find(id).is_none_or(|check| check["Status"] == Status::Critical.as_str())
+                && find_check(&mirrored, id).is_none_or(|check| check["Status"] == Status::Critical.as_str())
                 && host.view().store.check(&session.node, id).is_some_and(|check| check.status != Status::Critical)
         };
-        let is_mirror = find(MIRROR).is_some();
+        let is_mirror = find_check(&mirrored, MIRROR).is_some();
         liveness = if is_mirror { MIRROR } else { SERF_HEALTH };
-        let is_ready = if is_mirror { !checks().any(lags) } else { !is_client };
+        let is_ready = if is_mirror { !checks.iter().copied().any(lags) } else { !is_client };
         if is_ready {
             break;
         }
@@ -261,4 +249,8 @@ async fn new_session<H: Host>(host: &H, consul: &Consul<'_, H>, request: &Reques
         "LockDelay": format!("{}ms", session.lock_delay.as_millis()),
         "Checks": node_checks, "NodeChecks": node_checks, "ServiceChecks": service_checks,
     }))
+}
+
+fn find_check<'a>(checks: &'a Value, id: &str) -> Option<&'a Value> {
+    checks.as_array()?.iter().find(|check| check["CheckID"] == id)
 }

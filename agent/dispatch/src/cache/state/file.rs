@@ -124,7 +124,8 @@ impl Entries {
         let mut evicted_index = self.evicted_index;
         let mut views = Vec::new();
         for (scope, view) in self.views.iter() {
-            let Some(cached) = view.cached_rows(now).filter(|_| view.is_subscribed()) else {
+            let cached = if view.is_subscribed() { view.cached_rows(now) } else { None };
+            let Some(cached) = cached else {
                 evicted_index = evicted_index.max(view.index);
                 continue;
             };

@@ -147,16 +147,20 @@ impl Callers {
         for (instance, results) in reported {
             let Some(target) = store.caller_target(instance) else { continue };
             // A passing vote matters only once another is critical.
-            let is_suspected = || self.instances.get(&target.id()).is_some_and(ReportedInstance::is_suspected);
-            if !(results.has_failed() || has_spare_room || is_suspected()) {
+            let matters = results.has_failed()
+                || has_spare_room
+                || self.instances.get(&target.id()).is_some_and(ReportedInstance::is_suspected);
+            if !matters {
                 continue;
             }
 
-            let is_listed = |name| reporter.permissions.allows(Access::Write, Resource::Service, name);
+            let is_listed = store
+                .reporters_of(instance)
+                .any(|name| reporter.permissions.allows(Access::Write, Resource::Service, name));
             let vote = CallerVote {
                 has_failed: results.has_failed(),
                 text: summary(results),
-                is_listed: store.reporters_of(instance).any(is_listed),
+                is_listed,
                 is_served: if is_local(instance) { is_served_anywhere } else { is_served_remotely },
                 token: reporter.token,
                 received: now,
@@ -181,11 +185,12 @@ impl Callers {
 
     /// At the limit, the token with the most votes loses them, or must wait. Returns the number of votes before that.
     fn make_room(&mut self, token: Option<Uuid>) -> Result<usize, TooManyVotes> {
-        let total = self.charges.values().sum();
-        let Some((&largest, _)) = self.charges.iter().max_by_key(|(_, count)| **count).filter(|_| total >= VOTES_MAX)
-        else {
+        let total: usize = self.charges.values().sum();
+        if total < VOTES_MAX {
             return Ok(total);
-        };
+        }
+
+        let Some((&largest, _)) = self.charges.iter().max_by_key(|(_, count)| **count) else { return Ok(total) };
         if largest == token {
             return Err(TooManyVotes);
         }
@@ -289,12 +294,12 @@ impl Callers {
         listed.map(move |instance| {
             let votes = instance.votes.values();
             let failures = || describe(votes.clone().filter(|vote| vote.has_failed), votes.clone().count());
-            let description = match instance.removal.filter(|_| instance.is_removed) {
-                Some((end, _)) => {
+            let description = match instance.removal {
+                Some((end, _)) if instance.is_removed => {
                     format!("has failed its callers, and is removed for another {} s", end.since(now).as_secs())
                 }
-                None if instance.obstacle.is_empty() => failures(),
-                None => format!("{}; it stays, as {}", failures(), instance.obstacle),
+                _ if instance.obstacle.is_empty() => failures(),
+                _ => format!("{}; it stays, as {}", failures(), instance.obstacle),
             };
             (&instance.target, description)
         })

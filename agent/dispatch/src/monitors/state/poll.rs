@@ -172,7 +172,7 @@ impl Poll {
 
         let check = self.target.check();
         let recorded = self.target.status();
-        let limit = self.target.deregister_after().filter(|_| recorded == Some(Status::Critical));
+        let limit = if recorded == Some(Status::Critical) { self.target.deregister_after() } else { None };
         if limit.is_some() && store.protects_subject_of(check) {
             self.protected = Some(now);
         }
@@ -191,19 +191,20 @@ impl Poll {
         let may_refuse = self.ballots.iter().any(|ballot| ballot.refusal().is_some())
             && !self.ballots.iter().flat_map(|ballot| &ballot.vote).any(|vote| vote.is_allowed);
         let may_decide = voters > 1 || !(awaits_monitors || may_refuse || within(self.shared, ABSENCE_MAX));
-        let decision = match self.majority(now).filter(|_| may_decide) {
-            Some((Choice::Status(status), votes)) => {
-                let is_overdue = |vote: &&ReceivedVote| limit.is_some_and(|limit| vote.duration > limit);
+        let decision = match self.majority(now) {
+            Some((Choice::Status(status), votes)) if may_decide => {
                 if let Some(update) = self.update(store, status, votes.clone(), now) {
                     Some(update)
                 } else {
                     let is_protected = within(self.protected, RECOVERY.saturating_add(self.target.test().timing().0));
-                    (2 * votes.filter(is_overdue).count() > voters && !is_protected).then_some(Decision::Deregister)
+                    let overdue = votes.filter(|vote| limit.is_some_and(|limit| vote.duration > limit)).count();
+                    (2 * overdue > voters && !is_protected).then_some(Decision::Deregister)
                 }
             }
             // A verdict on an address lasts only while monitors renew it, or gossip agrees.
             undecided => {
-                let has_expired = undecided.is_some() || (self.is_reachability() && self.is_stalled(now));
+                let has_expired =
+                    (may_decide && undecided.is_some()) || (self.is_reachability() && self.is_stalled(now));
                 let is_confirmed = |status: &Status| {
                     *status == Status::Critical
                         && store.check(&check.node, SERF_HEALTH).is_some_and(|gossip| gossip.status == *status)
@@ -259,7 +260,11 @@ impl Poll {
         };
 
         let is_due = self.target.status() != Some(status) || has_new_contact || (has_new_output && is_output_due);
-        let best = votes.min_by_key(|vote| Reverse(vote.contact)).filter(|_| is_due)?;
+        if !is_due {
+            return None;
+        }
+
+        let best = votes.min_by_key(|vote| Reverse(vote.contact))?;
         let output = best.finding.text.clone();
         Some(if is_ranked { Decision::Failure(status, output, best.contact) } else { Decision::Status(status, output) })
     }

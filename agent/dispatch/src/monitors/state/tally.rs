@@ -112,7 +112,6 @@ impl Tally {
         report: Report,
         now: Instant,
     ) -> Response {
-
         let has_peers = self.monitors.len() > 1 || self.awaits_monitors(now);
         let monitor = self.monitors.entry(Arc::clone(node)).or_insert_with(|| {
             self.work.notify_waiters();
@@ -358,14 +357,14 @@ impl Tally {
         let polls = self.by_group.values().flatten().filter_map(|id| self.polls.get(id));
         let zone = |node: &str| self.monitors.get(node).map(|monitor| monitor.zone.clone()).unwrap_or_default();
         let shown = |poll: &Poll| {
-            let ballot = |ballot: &Ballot| WireVote {
+            let votes = poll.ballots.iter().map(|ballot| WireVote {
                 monitor: ballot.monitor.to_string(),
                 zone: zone(&ballot.monitor),
                 status: poll.choice(ballot, now).as_str(),
                 output: ballot.vote.as_ref().map(|vote| vote.finding.text.clone()).unwrap_or_default(),
-            };
+            });
             let problem = poll.problem(now).map_or("", |(text, _)| text);
-            WireMonitoredCheck::new(&poll.target, problem, poll.ballots.iter().map(ballot).collect())
+            WireMonitoredCheck::new(&poll.target, problem, votes.collect())
         };
         let monitored = polls.filter(|poll| is_selected(poll.target.check())).map(shown);
         monitored.chain(self.callers.list(&is_selected, zone, now)).collect()
