@@ -8,10 +8,12 @@ pub fn url(url: &str) -> String {
     let start = url.find("://").map_or(0, |scheme| scheme + 3);
     let rest = &url[start..];
     let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
+
     // An unescaped delimiter in a password ends the authority early, with a port that is no number.
     let cut_short =
         !authority.starts_with('[') && authority.split_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_err());
     let end = authority.rfind('@').or_else(|| rest.rfind('@').filter(|_| cut_short));
+
     let is_http = url.starts_with("http");
     match (authority.find(':'), end) {
         // Without a password, the user is an API key.
@@ -37,6 +39,7 @@ pub fn join_entry(entry: &str) -> String {
     if !entry.contains('=') {
         return url(entry);
     }
+
     // After a quote or a detached `=`, a word may be part of a value.
     let mut ambiguous = false;
     let arguments = entry.split_whitespace().map(|word| {

@@ -157,6 +157,7 @@ impl Host {
         if let [only] = usable.as_slice() {
             return Ok(*only);
         }
+
         let link_local = |ip: &IpAddr| match ip {
             IpAddr::V4(ip) => ip.is_link_local(),
             IpAddr::V6(ip) => ip.is_unicast_link_local(),
@@ -172,6 +173,7 @@ impl Host {
             ));
             return Ok(loopback);
         }
+
         let listed = if usable.is_empty() { others } else { usable };
         Err(ConfigError::NoAddress { key, candidates: listed.iter().map(ToString::to_string).collect() })
     }

@@ -65,10 +65,12 @@ fn file(block: &Map<String, Value>) -> Result<AuditFile, SinkError> {
             return Err(SinkError::Unsupported { key, only });
         }
     }
+
     let path = block.string("path")?;
     if path.is_empty() {
         return Err(SinkError::NoPath);
     }
+
     let old_files = block.number("rotate_max_files", u32::MAX.into())?;
     let rotation = Rotation {
         bytes: block.number("rotate_bytes", 1 << 50)?.unwrap_or_default(),

@@ -66,6 +66,7 @@ pub(super) fn read(settings: &Settings<'_>, server: bool) -> Result<AutoConfig, 
     if !requests_config {
         return Ok(AutoConfig { authorization: serves_config.then(|| authorization(settings)), introduction: None });
     }
+
     let introduction = Introduction {
         token: Secret::from(settings.text("auto_config.intro_token").unwrap_or_default().to_owned()),
         token_file: settings.text("auto_config.intro_token_file").map(PathBuf::from),

@@ -51,6 +51,7 @@ pub(crate) fn render(resolved: &Resolved, raw: &Raw, services: Definitions, chec
             all.extend(part);
         }
     }
+
     for (name, path) in AS_WRITTEN {
         let value = match redacted(path, raw.value(path)) {
             Value::String(text) => parse_duration(&text).map_or(text, format_duration).into(),
@@ -58,6 +59,7 @@ pub(crate) fn render(resolved: &Resolved, raw: &Raw, services: Definitions, chec
         };
         insert(&mut all, name, value);
     }
+
     if let Some(locality) = &resolved.locality {
         insert(&mut all, "Locality", json!({"Region": locality.region, "Zone": locality.zone}));
     }
@@ -73,6 +75,7 @@ pub(crate) fn render(resolved: &Resolved, raw: &Raw, services: Definitions, chec
     let retention =
         raw.get("telemetry.prometheus_retention_time").and_then(|leaf| parse_duration(leaf.value.as_str()?).ok());
     insert(&mut all, "Telemetry.PrometheusOpts.Expiration", format_duration(retention.unwrap_or_default()).into());
+
     serde_json::to_string(&Debug { all, services, checks }).expect("values with text for keys, in memory")
 }
 
@@ -217,10 +220,12 @@ fn addresses(r: &Resolved) -> Value {
         super::HttpAddr::Tcp(address) => tcp(*address),
         unix @ super::HttpAddr::Unix(_) => unix.to_string(),
     });
+
     let family = if r.addresses.advertise.is_ipv4() { "ipv4" } else { "ipv6" };
     let tags = ["lan", "wan"].into_iter().flat_map(|network| [network.to_owned(), format!("{network}_{family}")]);
     let mut tagged: Map<String, Value> = tags.map(|tag| (tag, r.addresses.advertise.to_string().into())).collect();
     tagged.extend(r.tagged_addresses.iter().map(|(tag, address)| (tag.clone(), address.clone().into())));
+
     json!({
         "ClientAddrs": r.addresses.client.iter().map(ToString::to_string).collect::<Vec<_>>(),
         "TaggedAddresses": tagged,
@@ -245,11 +250,13 @@ fn behaviour(r: &Resolved) -> Value {
         listed.map(|(prefix, _)| prefix.clone()).collect::<Vec<_>>()
     };
     let entries = |entries: &[String]| entries.iter().map(|entry| redact::join_entry(entry)).collect::<Vec<_>>();
+
     let calls = format!("{}.rpc.server.call", r.telemetry.prefix);
     let mut blocked = prefixes(false);
     if r.telemetry.filters.iter().all(|(prefix, _)| *prefix != calls) {
         blocked.push(calls);
     }
+
     json!({
         "RetryJoinLAN": entries(&r.join.retry_join), "StartJoinAddrsLAN": entries(&r.join.start_join),
         "RetryJoinIntervalLAN": format_duration(r.join.retry_interval), "RetryJoinMaxAttemptsLAN": r.join.retry_max,

@@ -70,6 +70,7 @@ pub(super) fn read(settings: &Settings<'_>) -> Result<DnsConfig, ConfigError> {
         "all" => Ok(Unhealthy::All),
         _ => Err(ValueError::Unhealthy(text.to_owned())),
     })?;
+
     let near = match settings.text("dns_config.near") {
         Some("_agent") => Near::Agent,
         Some(_zone) => match settings.locality().filter(|own| !own.zone.is_empty()) {
@@ -78,6 +79,7 @@ pub(super) fn read(settings: &Settings<'_>) -> Result<DnsConfig, ConfigError> {
         },
         None => Near::Any,
     };
+
     Ok(DnsConfig {
         domain: rules::domain(settings, "domain")?.unwrap_or_else(|| DOMAIN.to_owned()),
         alt_domain: rules::domain(settings, "alt_domain")?.unwrap_or_default(),

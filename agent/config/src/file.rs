@@ -136,10 +136,12 @@ fn strict_json(text: &str, tolerated: &mut Option<DocumentError>) -> String {
     let mut depth = 0_usize;
     let mut in_string = false;
     let mut escaped = false;
+
     for (at, c) in text.char_indices() {
         let rest = &text[at + c.len_utf8()..];
         let is_surplus = !in_string && c == ',' && rest.trim_start().starts_with(['}', ']']);
         json.push(if is_surplus { ' ' } else { c });
+
         match c {
             '"' if !escaped => in_string = !in_string,
             '{' | '[' if !in_string => depth += 1,
@@ -203,11 +205,13 @@ pub fn list(
         let format = format(path).ok_or_else(|| ConfigError::Extension { path: path.to_path_buf() })?;
         return Ok(vec![(path.to_path_buf(), format)]);
     }
+
     let mut files: Vec<PathBuf> = std::fs::read_dir(path)
         .and_then(|entries| entries.map(|entry| entry.map(|entry| entry.path())).collect())
         .map_err(failed)?;
     files.retain(|file| file.is_file());
     files.sort();
+
     let mut found = Vec::new();
     for file in files {
         match format(&file) {

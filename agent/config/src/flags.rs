@@ -206,6 +206,7 @@ fn flag_value(matches: &ArgMatches, flag: &str, kind: Kind) -> Result<Option<Val
     if kind == Kind::Boolean {
         return Ok(matches.get_one::<bool>(flag).map(|on| Value::Bool(*on)));
     }
+
     let mut texts = matches.get_many::<String>(flag).into_iter().flatten();
     match kind {
         Kind::Texts => {

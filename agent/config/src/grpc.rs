@@ -56,11 +56,13 @@ impl GrpcConfig {
         };
         let plain = urls("addresses.grpc", ports.grpc);
         let mut encrypted = urls("addresses.grpc_tls", ports.grpc_tls);
+
         let tls = tls::grpc(settings).unwrap_or_else(|error| {
             warnings.push(format!("the gRPC port with TLS stays closed: {error}"));
             encrypted.clear();
             ListenerTls::default()
         });
+
         let duration = |path, default| format_duration(settings.duration(path, default));
         Self {
             plain,

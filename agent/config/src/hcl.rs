@@ -242,6 +242,7 @@ impl<'a> Parser<'a, '_> {
                 _ => return self.error(format!("after \"{key}\" comes = and a value, or a block in braces")),
             }
         }
+
         self.count(labels.len())?;
         let inner = self.block(key_at, depth)?;
         let wrap = |value, label| Value::Object(Map::from_iter([(label, value)]));
@@ -328,6 +329,7 @@ impl<'a> Parser<'a, '_> {
         let digits = word.strip_prefix(['-', '+']).unwrap_or(word);
         // Rust's parsers would accept a second sign.
         let digits = if digits.starts_with(['-', '+']) { "" } else { digits };
+
         let whole = if let Some(hex) = digits.strip_prefix("0x").or_else(|| digits.strip_prefix("0X")) {
             if hex.bytes().all(|b| b.is_ascii_hexdigit()) { i64::from_str_radix(hex, 16).ok() } else { None }
         } else if digits.len() > 1 && digits.starts_with('0') && digits.bytes().all(|b| b.is_ascii_digit()) {
@@ -335,6 +337,7 @@ impl<'a> Parser<'a, '_> {
         } else {
             digits.parse::<i64>().ok()
         };
+
         let value = match whole {
             Some(number) => Some(Number::from(if negative { number.wrapping_neg() } else { number })),
             None => digits.parse::<f64>().ok().and_then(|f| tree::number(if negative { -f } else { f })),
@@ -350,6 +353,7 @@ impl<'a> Parser<'a, '_> {
         if self.is_json {
             return self.json_string();
         }
+
         let start = self.at;
         self.at += 1;
         let mut out = String::new();
@@ -426,6 +430,7 @@ impl<'a> Parser<'a, '_> {
         self.at += 2;
         let indented = after.starts_with('-');
         self.at += usize::from(indented);
+
         let mark = self.take_while(|c| c.is_alphanumeric() || c == '_');
         self.take('\r');
         if mark.is_empty() || !self.take('\n') {
@@ -434,6 +439,7 @@ impl<'a> Parser<'a, '_> {
                 message: "a text of several lines begins with <<EOF and a new line".to_owned(),
             });
         }
+
         let mut lines = Vec::new();
         loop {
             if self.rest().is_empty() {
@@ -450,6 +456,7 @@ impl<'a> Parser<'a, '_> {
             self.take('\n');
             lines.push(line);
         }
+
         let blanks = |line: &&str| line.len() - line.trim_start_matches([' ', '\t']).len();
         let margin = if indented {
             lines.iter().filter(|line| !line.trim().is_empty()).map(blanks).min().unwrap_or_default()

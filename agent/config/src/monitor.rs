@@ -35,6 +35,7 @@ impl MonitorConfig {
                 "write each as redis://[user]:password@host[:port] or mysql://user@host[:port], percent-encoded",
             ),
         };
+
         let threshold = |key| settings.number(key, 0, 0, THRESHOLD_MAX).map(|count| count as u32);
         Ok(Self {
             allow: settings.texts("monitor.allow").iter().map(entry).collect::<Result<_, _>>()?,
@@ -103,6 +104,7 @@ fn parse(text: &str) -> Option<(IpNet, RangeInclusive<u16>)> {
     if text.parse::<Ipv6Addr>().is_ok() && text.rsplit(':').next()?.parse::<u16>().is_ok_and(|port| port > 9) {
         return None;
     }
+
     let network = |text: &str| {
         let text = text.replace(['[', ']'], "");
         text.parse().ok().or_else(|| Some(IpNet::from(text.parse::<IpAddr>().ok()?.to_canonical())))
@@ -110,6 +112,7 @@ fn parse(text: &str) -> Option<(IpNet, RangeInclusive<u16>)> {
     if let Some(network) = network(text).filter(|_| !text.contains("]:")) {
         return Some((network, 1..=u16::MAX));
     }
+
     let (address, ports) = text.rsplit_once(':')?;
     let (first, last) = ports.split_once('-').unwrap_or((ports, ports));
     Some((network(address)?, first.parse().ok()?..=last.parse().ok()?))

@@ -445,6 +445,7 @@ fn addresses(
     let wan_ip = settings.address(host, "serf_wan")?.unwrap_or(bind);
     let client = tcp(settings.listeners(host, "client_addr", Some(0), false)?);
     let advertise = advertise(settings, host, bind, warnings)?;
+
     Ok(Addresses {
         client: client.iter().map(SocketAddr::ip).collect(),
         bind,

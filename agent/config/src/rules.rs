@@ -32,6 +32,7 @@ pub(crate) fn domain(settings: &Settings<'_>, path: &str) -> Result<Option<Strin
     if path == "domain" && name == "." {
         return Ok(Some(name.to_owned()));
     }
+
     let bare = name.trim_matches('.');
     let label = |label: &str| {
         (1..=63).contains(&label.len()) && label.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'))
@@ -39,6 +40,7 @@ pub(crate) fn domain(settings: &Settings<'_>, path: &str) -> Result<Option<Strin
     if bare.len() > 240 || !bare.split('.').all(label) {
         return settings.refuse(path, "is not a domain; write labels of letters, digits and -, with dots between them");
     }
+
     // These labels are parts of the catalog's DNS names, so the alternative domain must not start with one.
     const RESERVED: [&str; 5] = ["service", "connect", "node", "query", "addr"];
     let first = bare.split('.').next().unwrap_or_default().to_ascii_lowercase();
@@ -120,6 +122,7 @@ pub(crate) fn bootstrap(
         Some(Some(number @ 0..=64)) => u32::try_from(number).expect("bounded just above"),
         Some(_) => return settings.refuse("bootstrap_expect", "must be from 0 to 64; 3 or 5 servers are usual"),
     };
+
     let bootstrap = settings.on("bootstrap");
     let conflict = |path: &str, text: &str| Err(ConfigError::Conflict(format!("{}: {text}", settings.0.source(path))));
     let expecting = |text| conflict("bootstrap_expect", text);
@@ -202,9 +205,11 @@ pub(crate) fn ineffective(settings: &Settings<'_>, resolved: &Resolved) -> Vec<S
     let ignored = ignored.chain(shared_ports.iter().copied().filter(|_| !resolved.server));
     let mut ineffective: Vec<String> =
         ignored.map(|key| format!("{key} is ignored: it applies only to {other_role}")).collect();
+
     if settings.on("audit.enabled") && resolved.audit.is_empty() {
         ineffective.push("audit.enabled: there is no audit log without a file: add a sink with a path".to_owned());
     }
+
     let given = resolved.tls.auto_encrypt.take || resolved.auto_config.introduction.is_some();
     let certified = resolved.tls.https.own.is_some() || given;
     let has_shared_https = resolved.server && shared_ports.contains(&"ports.shared_https");
@@ -229,6 +234,7 @@ pub(crate) fn check(settings: &Settings<'_>, resolved: &Resolved) -> Result<(), 
     if resolved.join.retry_interval.is_zero() {
         return settings.refuse("retry_interval", "must be longer than nothing");
     }
+
     for (name, value) in &resolved.http_config.response_headers {
         let is_valid = http::HeaderName::try_from(name).is_ok() && http::HeaderValue::try_from(value).is_ok();
         if !is_valid {
@@ -293,12 +299,14 @@ fn ports(resolved: &Resolved, shared: &[SharedListener]) -> Result<(), ConfigErr
             clients.push(address.ip());
         }
     }
+
     let more = [("ports.grpc", resolved.ports.grpc), ("ports.grpc_tls", resolved.ports.grpc_tls)];
     for (name, port) in more {
         if let Some(port) = port {
             taken.extend(clients.iter().map(|ip| (name, SocketAddr::new(*ip, port))));
         }
     }
+
     let overlap = |a: SocketAddr, b: SocketAddr| {
         a.port() == b.port() && (a.ip() == b.ip() || a.ip().is_unspecified() || b.ip().is_unspecified())
     };

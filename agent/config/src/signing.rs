@@ -77,12 +77,14 @@ impl CaSettings {
             ("rsa", _) => return Err(CaConfigError::RsaBits),
             _ => return Err(CaConfigError::KeyType),
         };
+
         let private_key = config.string("PrivateKey")?;
         let root_certificate = config.string("RootCert")?;
         // A type that contradicts a given key would replace the root when the settings are read and written back.
         let hidden = [PROVIDER_KEY, "Token", "AuthMethod", "PrivateKey", "PrivateKeyType", "PrivateKeyBits"];
         let hidden = if private_key.is_empty() { &hidden[..4] } else { &hidden[..] };
         let written = config.iter().filter(|(key, _)| !hidden.iter().any(|hidden| same(key, hidden)));
+
         Ok(Self {
             signing: lifetimes(config)?,
             key_kind,

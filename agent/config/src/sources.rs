@@ -94,6 +94,7 @@ impl Sources {
                 (Err(error), None) => refused.push(error.with_position()),
             }
         }
+
         loop {
             let mut all_warnings = warnings.clone();
             let merged = merge(&self.args, &files, Errors::default(), &mut all_warnings)?;
@@ -107,6 +108,7 @@ impl Sources {
                 }
                 Err(error) => error,
             };
+
             if !self.revert_files(&error, &mut files) {
                 return Err(error.with_position());
             }

@@ -226,6 +226,7 @@ fn call(host: &Host, function: &str, arguments: &[Value]) -> Result<Value, Templ
     let first =
         |list: Vec<Interface>| Text(list.first().map(|interface| interface.ip().to_string()).unwrap_or_default());
     let all = |list: Vec<Interface>| Text(addresses(&list).join(" "));
+
     Ok(match (function, arguments) {
         ("GetAllInterfaces" | ".", []) => List(host.interfaces.clone()),
         ("GetDefaultInterfaces", []) => {
@@ -330,6 +331,7 @@ type Selector = Box<dyn Fn(&Interface) -> bool>;
 fn selector(by: &str, value: &str) -> Result<Selector, TemplateError> {
     let regex = || Regex::new(value).map_err(|error| TemplateError::Regex(value.to_owned(), error));
     let words: Vec<String> = value.to_lowercase().split('|').map(str::to_owned).collect();
+
     Ok(match by.to_lowercase().as_str() {
         "address" => {
             let regex = regex()?;
@@ -482,6 +484,7 @@ fn attribute(interface: &Interface, name: &str) -> Result<String, TemplateError>
         IpAddr::V4(ip) => ip.octets().to_vec(),
         IpAddr::V6(ip) => ip.octets().to_vec(),
     };
+
     Ok(match name.to_lowercase().as_str() {
         "address" | "host" => ip.to_string(),
         "string" => text(network),
@@ -513,6 +516,7 @@ fn apply_math(interface: &Interface, operation: &str, value: &str) -> Result<Int
         Ok(number) if value.starts_with(['+', '-']) => Ok(i128::from(number)),
         _ => Err(TemplateError::Operand { operation: operation.to_owned(), value: value.to_owned() }),
     };
+
     let (bits, length) = match operation.to_lowercase().as_str() {
         "address" => (bits(ip).wrapping_add_signed(signed()?), network.prefix_len()),
         // Counted from the first address of the network, or backwards from its last one.
@@ -524,6 +528,7 @@ fn apply_math(interface: &Interface, operation: &str, value: &str) -> Result<Int
         }
         _ => return Err(TemplateError::Operation(operation.to_owned())),
     };
+
     let moved = IpNet::new(address(bits, ip), length).map_err(|_too_long| TemplateError::Mask(value.to_owned()))?;
     Ok(Interface { network: moved, ..interface.clone() })
 }

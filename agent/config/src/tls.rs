@@ -187,6 +187,7 @@ pub(super) fn read(
             return settings.refuse(other, "is only valid in tls.defaults and tls.internal_rpc");
         }
     }
+
     let auto_encrypt = auto_encrypt(settings, server)?;
     let port = |name, old_verify| Stanza { settings, name, old_verify };
     let mut new_warnings = Vec::new();
@@ -194,6 +195,7 @@ pub(super) fn read(
     let rpc = port("internal_rpc", "verify_incoming_rpc");
     let named = rpc.on("verify_server_hostname");
     let certified = auto_encrypt.take || (!server && settings.on("auto_config.enabled"));
+
     let mut config = TlsConfig {
         https: https.read(&mut new_warnings)?,
         rpc: rpc.read(&mut new_warnings)?,
@@ -203,6 +205,7 @@ pub(super) fn read(
         auto_encrypt,
         incomplete: None,
     };
+
     config.incomplete = if config.verify_outgoing && !config.rpc.has_authorities() {
         let key = rpc.path(if named { "verify_server_hostname" } else { "verify_outgoing" });
         Some(format!("{key}: verifying servers needs a CA: name it with ca_file or ca_path"))
@@ -212,6 +215,7 @@ pub(super) fn read(
         rpc.missing_setting(&config.rpc, certified).or_else(|| https.missing_setting(&config.https, certified))
     };
     new_warnings.extend(config.incomplete.as_ref().map(|missing| format!("no agent starts with it: {missing}")));
+
     // A mistake in `tls.defaults` is found once for each kind of port, but reported only once.
     for warning in new_warnings {
         if !warnings.contains(&warning) {

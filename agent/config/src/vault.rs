@@ -87,6 +87,7 @@ impl VaultSettings {
         {
             return Err(CaConfigError::Vault("Address must be a URL like https://vault.example:8200"));
         }
+
         let server = VaultServer {
             address,
             namespace: path(config, "Namespace")?,
@@ -97,6 +98,7 @@ impl VaultSettings {
             server_name: config.string("TLSServerName")?,
             skip_verify: config.get("TLSSkipVerify").is_some_and(|value| value == true || value == "true"),
         };
+
         let credentials = match (config.string("Token")?.trim(), config.object("AuthMethod")?) {
             ("", method) => method.as_ref().map(Credentials::login).transpose()?,
             (token, None) => Some(Credentials::Token(token.to_owned().into())),
@@ -106,6 +108,7 @@ impl VaultSettings {
                 ));
             }
         };
+
         Ok(Self {
             server,
             credentials,
@@ -130,9 +133,11 @@ impl Credentials {
             .flat_map(Object::iter)
             .filter_map(|(key, value)| Some((key.to_owned(), value.as_str()?.to_owned())));
         let mut given: BTreeMap<_, _> = texts.collect();
+
         if !FILES.iter().any(|(known, ..)| *known == kind) {
             return Err(CaConfigError::Vault("the Type of AuthMethod must be approle, jwt or kubernetes"));
         }
+
         given.retain(|_, value| !value.is_empty());
         if kind == "kubernetes" {
             given.entry("token_path".to_owned()).or_insert_with(|| KUBERNETES_TOKEN.to_owned());
@@ -141,6 +146,7 @@ impl Credentials {
             Some(((*parameter).to_owned(), given.remove(*key).filter(|_| !given.contains_key(*parameter))?))
         });
         let files = files.collect();
+
         let mount = lictor_catalog::mesh::or(&path(method, "MountPath")?, &kind).to_owned();
         Ok(Self::Login {
             mount,

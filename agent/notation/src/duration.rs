@@ -21,11 +21,13 @@ pub fn parse_duration(text: &str) -> Result<Duration, ParseDurationError> {
     if rest.is_empty() {
         return Err(bad());
     }
+
     let mut nanos = 0_u64;
     while !rest.is_empty() {
         let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.').ok_or_else(bad)?;
         let number = &rest[..digits];
         rest = &rest[digits..];
+
         let unit = rest.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(rest.len());
         let unit_nanos = match &rest[..unit] {
             "ns" => 1,
@@ -39,6 +41,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, ParseDurationError> {
         rest = &rest[unit..];
         nanos = to_nanos(number, unit_nanos).and_then(|span| nanos.checked_add(span)).ok_or_else(bad)?;
     }
+
     if nanos > i64::MAX as u64 { Err(bad()) } else { Ok(Duration::from_nanos(nanos)) }
 }
 

@@ -20,10 +20,12 @@ pub(crate) fn banner(resolved: &Resolved, node_id: uuid::Uuid) -> String {
     let mut line = |label: &str, value: &str| {
         let _ = writeln!(out, "    {label:>12}: {value}");
     };
+
     line("Node", &resolved.node_name);
     line("Node ID", &node_id.to_string());
     line("Datacenter", &resolved.datacenter);
     line("Role", &role(resolved));
+
     line("HTTP", &list(&resolved.addresses.http));
     if !resolved.addresses.https.is_empty() {
         line("HTTPS", &list(&resolved.addresses.https));
@@ -36,6 +38,7 @@ pub(crate) fn banner(resolved: &Resolved, node_id: uuid::Uuid) -> String {
     if resolved.server {
         line("RPC", &reached(&resolved.addresses.cluster.rpc, resolved.ports.server, resolved.addresses.advertise));
     }
+
     if let Some(path) = &resolved.data_dir {
         line("Data", &path.display().to_string());
     }
@@ -45,10 +48,12 @@ pub(crate) fn banner(resolved: &Resolved, node_id: uuid::Uuid) -> String {
             &resolved.config_paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", "),
         );
     }
+
     line("Log level", resolved.log.level.name());
     line("Encryption", encryption(resolved));
     line("TLS", &tls(&resolved.tls));
     line("ACLs", acls(&resolved.acl));
+
     out.push_str(&first_steps(resolved));
     out
 }

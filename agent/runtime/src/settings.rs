@@ -48,6 +48,7 @@ fn own_node(config: &Resolved, id: Uuid) -> Node {
         tagged_addresses.insert(format!("{network}_{family}"), address.clone());
     }
     tagged_addresses.extend(config.tagged_addresses.clone());
+
     let mut meta = config.marked_node_meta();
     meta.insert("consul-network-segment".to_owned(), String::new());
     meta.insert(VERSION_META.to_owned(), CONSUL_LEVEL.to_owned());
@@ -55,6 +56,7 @@ fn own_node(config: &Resolved, id: Uuid) -> Node {
     if !config.gossips() {
         meta.insert("lictor-version".to_owned(), VERSION.to_owned());
     }
+
     Node {
         id: Some(id),
         name: NodeName::from(config.node_name.as_str()),

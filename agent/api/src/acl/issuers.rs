@@ -83,6 +83,7 @@ impl Issuers {
     pub async fn claims(&self, trust: &JwtValidator, bearer: &str, unix_s: u64) -> Result<Claims, LoginError> {
         let Some(source) = trust.source() else { return Ok(trust.claims(bearer, unix_s)?) };
         let jwt = trust.admit(bearer)?;
+
         let entry = self.key_sets.get(source, self.transport.now());
         let JwtIssuer { cache, waiters, delayed } = &*entry;
         let is_verified = || cache.keys(self.transport.now()).is_some_and(|keys| jwt.is_signed_by(&keys));
@@ -97,24 +98,29 @@ impl Issuers {
                 self.transport.sleep(FETCH_INTERVAL).await;
                 fetch = cache.refresh(source, &self.transport);
             }
+
             if let Some(fetch) = fetch {
                 let _permit = waiters.enter().ok_or(LoginError::Busy)?;
                 fetch.await;
             }
+
             if !is_verified() {
                 let unfetched = cache.failure().map(|failure| LoginError::Keys(source.fields().0, failure));
                 return Err(unfetched.unwrap_or(LoginError::Jwt(JwtError::Signature)));
             }
         }
+
         Ok(trust.check(&jwt, unix_s)?)
     }
 
     async fn review(&self, cluster: &Kubernetes, bearer: &str, unix_s: u64) -> Result<ServiceAccount, LoginError> {
         Jwt::parse(bearer)?;
+
         let now = self.transport.now();
         let entry = self.api_servers.get(&cluster.endpoint, now);
         let ApiServer { rate, waiters } = &*entry;
         let _permit = waiters.enter().filter(|_| rate.admits(now)).ok_or(LoginError::Busy)?;
+
         Ok(cluster.review(&*self.transport, bearer).await.map_err(|error| cluster.explain(error, unix_s))?)
     }
 }

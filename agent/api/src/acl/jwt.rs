@@ -123,15 +123,18 @@ impl<'a> Jwt<'a> {
         if token.len() > TOKEN_MAX {
             return Err(JwtError::Syntax("it is longer than 64 KiB"));
         }
+
         let parts: Vec<&str> = token.split('.').collect();
         let [head, payload, signature] = parts[..] else {
             return Err(JwtError::Syntax("it must have three parts"));
         };
+
         let header = decode_json(head)?;
         // No extension is implemented, so every critical one is unknown (RFC 7515 §4.1.11).
         if header.get("crit").is_some() {
             return Err(JwtError::Syntax("its header names a critical extension (crit) that is not supported"));
         }
+
         let text = |name: &str| header[name].as_str().filter(|text| !text.is_empty()).map(str::to_owned);
         let signed = Signed {
             algorithm: text("alg").unwrap_or_default(),
@@ -194,6 +197,7 @@ impl JwtValidator {
     pub fn parse(config: &Value) -> Result<Self, JwtConfigError> {
         let object = Object::of(config)?;
         check_fields(&object)?;
+
         // As in Consul, one text stands for a list.
         let texts = |name| match object.get(name) {
             Some(Value::String(text)) => Ok(vec![text.clone()]),
@@ -202,10 +206,12 @@ impl JwtValidator {
         let keys = texts("JWTValidationPubKeys")?;
         let source = key_source(&object, !keys.is_empty())?;
         let keys = KeySet::from_pem(&keys).map_err(JwtConfigError::Key)?;
+
         let algorithms = texts("JWTSupportedAlgs")?;
         if let Some(unknown) = algorithms.iter().find(|name| !ALGORITHMS.contains(&name.as_str())) {
             return Err(JwtConfigError::Algorithm(unknown.clone()));
         }
+
         let seconds = |name| Ok::<_, BadField>(object.integer(name)?.unwrap_or_default() / 1_000_000_000);
         let leeway = |span: i64, default| if span == 0 { default } else { span.max(0) };
         let cache_seconds = if source.is_some() { seconds("JWKSCacheDuration")? } else { 0 };
@@ -213,6 +219,7 @@ impl JwtValidator {
             seconds @ 1.. => Duration::from_secs(seconds.unsigned_abs()).min(STALE_MAX),
             _ => CACHE_DURATION,
         };
+
         Ok(Self {
             keys,
             source,
@@ -289,11 +296,13 @@ impl JwtValidator {
         if ["iat", "nbf", "exp"].iter().any(|name| claims.get(name).is_some_and(|time| !time.is_number())) {
             return Err(JwtError::Claims("iat, nbf and exp must be numbers of seconds"));
         }
+
         #[expect(clippy::cast_possible_truncation, reason = "it saturates")]
         let time = |name: &str| claims[name].as_f64().map(|seconds| seconds as i64).filter(|seconds| *seconds != 0);
         let issued = time("iat");
         let not_before = time("nbf");
         let expires = time("exp");
+
         let begun = issued.max(not_before);
         let expires = match (expires, begun) {
             (Some(expires), _) => expires,
@@ -302,6 +311,7 @@ impl JwtValidator {
             (None, None) => return Err(JwtError::Timeless),
         };
         let not_before = not_before.or(issued).unwrap_or_else(|| expires.saturating_sub(self.not_before_leeway));
+
         if now.saturating_add(self.skew) < not_before {
             return Err(JwtError::Claims("validation failed, token not valid yet (nbf)"));
         }
@@ -349,6 +359,7 @@ impl JwtValidator {
             Value::Bool(flag) => Some(flag.to_string()),
             Value::Null | Value::Array(_) | Value::Object(_) => None,
         };
+
         let mut named = Claims::default();
         for (path, name) in &self.values {
             let Some(value) = claim(path) else { continue };

@@ -107,6 +107,7 @@ impl Key {
         if jwk["use"] == "enc" {
             return None;
         }
+
         let bytes = |name: &str| URL_SAFE_NO_PAD.decode(jwk[name].as_str()?.trim_end_matches('=')).ok();
         // Some issuers drop the leading zeros of a coordinate.
         let coordinate = |name, size: usize| {
@@ -114,6 +115,7 @@ impl Key {
             Some([vec![0; size.checked_sub(number.len())?], number].concat())
         };
         let point = |size| Some([vec![4], coordinate("x", size)?, coordinate("y", size)?].concat());
+
         match (jwk["kty"].as_str()?, jwk["crv"].as_str()) {
             ("RSA", _) => {
                 let numbers = [bytes("n")?, bytes("e")?];

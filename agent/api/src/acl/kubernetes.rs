@@ -76,6 +76,7 @@ impl Kubernetes {
         if let Some((name, _)) = object.iter().find(|(name, _)| !is_known(name)) {
             return Err(KubernetesConfigError::Unknown(name.to_owned()));
         }
+
         let [host, ca, reviewer] = FIELDS.map(|field| match object.string(field)? {
             text if text.is_empty() => Err(KubernetesConfigError::Missing(field)),
             text => Ok(text),
@@ -88,6 +89,7 @@ impl Kubernetes {
         if !endpoint.has_valid_ca() {
             return Err(KubernetesConfigError::Certificate);
         }
+
         let reviewer = reviewer?.trim().to_owned();
         let expiry = Jwt::parse(&reviewer).map_err(KubernetesConfigError::Jwt)?.expiry();
         Ok(Self { endpoint, reviewer: reviewer.into(), expiry })
@@ -116,6 +118,7 @@ impl Kubernetes {
             json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": bearer}});
         let request = self.request("/apis/authentication.k8s.io/v1/tokenreviews", Some(&review));
         let review = fetch_json(transport, request).await.map_err(ReviewError::Review)?;
+
         let status = &review["status"];
         if let Some(reason) = status["error"].as_str().filter(|reason| !reason.is_empty()) {
             let reason = reason.replace(bearer, "hidden").replace(self.reviewer.reveal(), "hidden");
@@ -124,10 +127,12 @@ impl Kubernetes {
         if status["authenticated"] != true {
             return Err(ReviewError::Unauthenticated);
         }
+
         let user = status["user"]["username"].as_str().unwrap_or_default();
         let names = user.strip_prefix("system:serviceaccount:").and_then(|names| names.split_once(':'));
         let names = names.filter(|(namespace, name)| is_object_name(namespace) && is_object_name(name));
         let (namespace, name) = names.ok_or(ReviewError::NotServiceAccount)?;
+
         let request = self.request(&format!("/api/v1/namespaces/{namespace}/serviceaccounts/{name}"), None);
         let account = fetch_json(transport, request).await.map_err(ReviewError::Annotation)?;
         let text = |value: &Value, field, default: &str| match value {

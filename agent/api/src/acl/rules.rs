@@ -137,6 +137,7 @@ impl Rules {
         body: &Map<String, Value>,
     ) -> Result<(), RulesError> {
         ["policy", "intentions"].into_iter().try_for_each(|field| written_once(body, field))?;
+
         let mut level = "";
         let mut intentions = "";
         for (field, value) in body {
@@ -147,6 +148,7 @@ impl Rules {
                 _ => self.ignored.push(Ignored::Field { kind: kind.to_owned(), field: field.clone() }),
             }
         }
+
         let known = level_of(resource, level);
         let level = known.ok_or_else(|| match self.ignored.last() {
             // It is probably the misspelt `policy`.
@@ -159,6 +161,7 @@ impl Rules {
             }
         })?;
         self.rules.push(Rule { resource, name: name.to_owned(), prefix, level });
+
         if !intentions.is_empty() {
             let known = level_of(Resource::Intention, intentions);
             let level =

@@ -73,6 +73,7 @@ pub(super) fn self_signed(
 ) -> Result<Authority, Error> {
     let not_before = unix_s.saturating_sub(SKEW);
     let not_after = unix_s + signing.root_life.as_secs();
+
     let mut params = root(trust_domain)?;
     params.not_before = date(not_before);
     params.not_after = date(not_after);
@@ -81,6 +82,7 @@ pub(super) fn self_signed(
         // Some verifiers take a cross-signed root for self-signed if it has its issuer's name.
         params.distinguished_name.push(DnType::OrganizationalUnitName, format!("root {serial}"));
     }
+
     let certificate = Issuer::self_sign(params, key)?;
     Ok(Authority {
         trust_domain,

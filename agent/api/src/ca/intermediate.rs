@@ -51,6 +51,7 @@ pub fn sign(parent: &Authority, datacenter: &str, key: &[u8], unix_s: u64) -> Re
     let not_before = unix_s.saturating_sub(SKEW);
     let not_after = unix_s.saturating_add(life.as_secs());
     let key_id = digest::digest(&digest::SHA256, key).as_ref()[..20].to_vec();
+
     let mut params = root(parent.trust_domain)?;
     params.distinguished_name.push(DnType::OrganizationalUnitName, format!("datacenter {datacenter}"));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -58,6 +59,7 @@ pub fn sign(parent: &Authority, datacenter: &str, key: &[u8], unix_s: u64) -> Re
     params.not_after = date(not_after);
     params.serial_number = Some(SerialNumber::from_slice(&serial_of(key)));
     params.key_identifier_method = KeyIdMethod::PreSpecified(key_id.clone());
+
     let certificate = issuer(parent)?.sign(params, &PublicKey(key))?;
     Ok(Authority {
         trust_domain: parent.trust_domain,

@@ -75,17 +75,20 @@ pub struct Ca<'a> {
 impl Ca<'_> {
     pub async fn configure(&self, settings: &CaSettings, forced: bool) -> Result<MeshCommand, ProviderError> {
         let Some(mut provider) = settings.vault.clone() else { return self.built_in(settings, forced).await };
+
         // Stored credentials never go to another server.
         if let Some(stored) = stored(self.store).ok().filter(|stored| stored.server == provider.server) {
             provider.credentials = provider.credentials.or(stored.credentials);
         }
         let session = self.vault.session(&provider).await?;
+
         let active = self.store.authority();
         let (trust_domain, serial) = active
             .map_or((self.trust_domain, FIRST_SERIAL), |active| (active.trust_domain, rotation::next_serial(active)));
         let root = session.root(trust_domain, settings, serial).await?;
         let root = Authority { serial, signing: settings.signing.clone(), ..root };
         rotation::allows_intermediates(&root)?;
+
         let intermediate = self.intermediate(&session, &root).await?;
         // A root that is in use may serve only Envoy, and must be able to get new credentials.
         if active.is_none_or(|active| active.id != root.id) {
@@ -94,6 +97,7 @@ impl Ca<'_> {
                 rotation::verify_trial_agent(&root, &intermediate.authority, self.unix_ms / 1000)?;
             }
         }
+
         // Signing has tested the credentials. Keep the current intermediate if it still fits: each new one pushes out
         // one that may still be in use.
         let present = self.store.intermediates().last().filter(|Intermediate { root: id, authority }| {
@@ -102,6 +106,7 @@ impl Ca<'_> {
                 && !is_due(&root, authority, self.unix_ms)
         });
         let intermediate = present.cloned().unwrap_or(intermediate);
+
         let successor = match active {
             Some(active) if active.id == root.id && active.key.is_empty() => None,
             Some(active) => {
@@ -114,6 +119,7 @@ impl Ca<'_> {
                 trust_predecessor_until_ms: 0,
             }),
         };
+
         let update =
             CaUpdate { signing: settings.signing.clone(), config: settings.written.clone(), forced, successor };
         Ok(self.delegation(self.cross_signed(update, true).await?, &provider, intermediate))
@@ -127,6 +133,7 @@ impl Ca<'_> {
                 .environment
                 .compute(&mut || result = rotation::update(active, settings, is_unsigned, self.unix_ms));
         }
+
         let update = CaUpdate { forced, ..result? };
         if let Some(Successor { root, .. }) = update.successor.as_ref().filter(|_| self.certifies_agents) {
             rotation::verify_trial_agent(root, root, self.unix_ms / 1000)?;

@@ -97,11 +97,13 @@ impl Vault {
         if settings.root_path.is_empty() {
             return Err(VaultError::NoPath);
         }
+
         let session = |token| Session { vault: self, settings, token, token_life: None };
         let (mount, parameters, files) = match credentials {
             Credentials::Token(token) => return session(token.clone()).renewed().await,
             Credentials::Login { mount, parameters, files } => (mount, parameters, files),
         };
+
         let is_same = |login: &&Login| login.server == settings.server && login.credentials == *credentials;
         let cached = self.logins().iter().find(is_same).map(|login| login.token.clone());
         if let Some(token) = cached {
@@ -110,6 +112,7 @@ impl Vault {
                 result => return result,
             }
         }
+
         let mut body = json!(parameters);
         for (parameter, path) in files {
             let content = self.environment.read_file(path).map_err(VaultError::File)?;

@@ -294,6 +294,7 @@ pub fn report(context: &Context<'_>, call: &Call, report: Report) -> Reply {
     let each = servers.iter().map(|info| (info.server, info.healthy));
     let HealthSummary { healthy, failure_tolerance } = HealthSummary::count(each);
     let term = context.view.epoch;
+
     match report {
         Report::Health => {
             let servers = servers.iter().map(|info| info.health(term)).collect();

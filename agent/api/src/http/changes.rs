@@ -20,6 +20,7 @@ pub(crate) fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, 
             since / 1000 * 1000
         }
     };
+
     let kind = text("kind").map(|word| {
         let words = || EventKind::ALL.map(EventKind::as_str).join(", ");
         EventKind::parse(word).ok_or_else(|| Reply::text(400, format!("Invalid kind {word:?}: use one of {}", words())))
@@ -28,6 +29,7 @@ pub(crate) fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, 
         let number = options::go_u64(text).and_then(|number| usize::try_from(number).ok());
         number.ok_or_else(|| Reply::text(400, format!("Invalid limit {text:?}")))
     });
+
     let kind = kind.transpose()?;
     let limit = limit.transpose()?.unwrap_or(usize::MAX);
     let about = text("about").map(str::to_owned);

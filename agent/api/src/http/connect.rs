@@ -243,6 +243,7 @@ impl SpiffeKind {
         if domain.is_empty() {
             return None;
         }
+
         let parts: Vec<&str> = path.split('/').collect();
         let parts = match &parts[..] {
             ["ap", partition, rest @ ..] if !partition.is_empty() => rest,
@@ -251,6 +252,7 @@ impl SpiffeKind {
         if parts[1.min(parts.len())..].iter().any(|part| part.is_empty()) {
             return None;
         }
+
         match parts {
             ["ns", _, "dc", _, "svc", _] => Some(Self::Service),
             ["agent", "client", "dc", _, "id", _]

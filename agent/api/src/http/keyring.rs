@@ -129,10 +129,12 @@ pub fn merged_response(pools: &[PoolResults<impl Display>], listed: bool, facts:
         holders.iter().filter(|holder| holder.is_server).map(in_wan)
     });
     let servers: Vec<KeyringReport> = servers.collect();
+
     let has_wan = !call.params.has("local-only") && (!facts.config.server || facts.config.ports.serf_wan.is_some());
     let wan = has_wan.then_some((true, facts.config.datacenter.as_str(), &servers));
     let rings: Vec<_> =
         wan.into_iter().chain(reached.map(|(datacenter, holders)| (false, datacenter, holders))).collect();
+
     let mut errors: Vec<_> =
         rings.iter().flat_map(|(wan, datacenter, holders)| member_errors(*wan, datacenter, holders)).collect();
     let missing = pools.iter().filter_map(|pool| Some((pool.datacenter.as_str(), pool.holders.as_ref().err()?)));
@@ -145,6 +147,7 @@ pub fn merged_response(pools: &[PoolResults<impl Display>], listed: bool, facts:
     if !listed {
         return Reply::empty(200);
     }
+
     let rings: Vec<_> = rings.into_iter().map(|(wan, datacenter, holders)| ring(wan, datacenter, holders)).collect();
     let reply = Reply::json(wire::shown(&rings, super::pretty(facts, call)));
     wan::with_missing(reply, missing.map(|(datacenter, _)| datacenter))

@@ -125,6 +125,7 @@ fn definition(object: &Object<'_>) -> Result<PreparedQuery, Reply> {
     let (service, nearest) = service(object).map_err(decode_error)?;
     let dns = object.object("DNS").map_err(decode_error)?;
     let ttl = dns.map_or_else(|| Ok(String::new()), |dns| dns.string("TTL")).map_err(decode_error)?;
+
     if name.is_empty() && kind.is_empty() && session.is_empty() {
         return Err(invalid("Must be bound to a session"));
     }
@@ -136,6 +137,7 @@ fn definition(object: &Object<'_>) -> Result<PreparedQuery, Reply> {
         return Err(invalid(format!("Name is longer than {} bytes", PreparedQuery::NAME_MAX)));
     }
     let nearest = validate_service(&service, nearest)?;
+
     let query = PreparedQuery {
         name,
         session: bound_session(&session)?,
@@ -145,6 +147,7 @@ fn definition(object: &Object<'_>) -> Result<PreparedQuery, Reply> {
         dns_ttl: dns_ttl(ttl)?,
         ..PreparedQuery::default()
     };
+
     if !kind.is_empty() && kind != "name_prefix_match" {
         return Err(kv::not_applied(format!("failed compiling template: Bad Template.Type '{kind}'")));
     }

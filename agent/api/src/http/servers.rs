@@ -80,6 +80,7 @@ pub(crate) fn list<'a>(context: &Context<'a>, call: &Call, _: &str) -> Result<Pl
     if !view.leading && known_leader && !call.params.has("stale") {
         return Ok(Plan::Leader);
     }
+
     let all: Vec<(&'a Server, ServerState)> =
         view.servers.iter().map(|server| (server, state(context, server))).collect();
     let (failure_tolerance, missing) = quorum_margin(all.iter().map(|(server, state)| (*server, state.is_well())));
@@ -88,6 +89,7 @@ pub(crate) fn list<'a>(context: &Context<'a>, call: &Call, _: &str) -> Result<Pl
     let age = view.age(context.now).min(context.now.since(view.heard));
     let last_contact =
         wire::rfc3339(context.unix_ms.saturating_sub(u64::try_from(age.as_millis()).unwrap_or(u64::MAX)));
+
     let shown = |(server, state): &(&'a Server, ServerState)| {
         let (state, behind) = wire::server_state(*state);
         ServerRow { id: server.id, node: &server.name, voter: server.voter, state, behind }

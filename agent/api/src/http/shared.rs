@@ -75,6 +75,7 @@ pub fn rewrite(route: &Route, call: &Call) -> Result<Option<Call>, Reply> {
     if route.pattern.template() == super::reports::PATH && !route.only_reads() {
         return Err(Reply::empty(200));
     }
+
     if route.pattern.template() == HISTORY && !call.params.has("node") {
         return Ok(Some(with_param(call, "node", SHARED_NODE)));
     }
@@ -84,6 +85,7 @@ pub fn rewrite(route: &Route, call: &Call) -> Result<Option<Call>, Reply> {
     if !route.has(Property::Registration) {
         return Ok(None);
     }
+
     let path = call.path.replacen(AGENT, if route.only_reads() { READS } else { WRITES }, 1);
     // An agent ignores these, whereas they would change how a request for the catalog is forwarded.
     let params =
@@ -173,11 +175,13 @@ fn instance_change(context: &Context<'_>, change: Change) -> Result<Option<(Serv
     };
     let find_check =
         |id: &str| store.check(SHARED_NODE, id).ok_or_else(|| refuse(Refused::UnknownCheck(id.to_owned())));
+
     Ok(Some(match change {
         Change::RegisterService { spec, replace_checks: replacement } => {
             let service = permitted(&spec.service.name)?;
             validate_instance(&spec.service)?;
             let checks = spec.checks.into_iter().map(|check| check_row(store, check)).collect::<Result<_, _>>()?;
+
             let instance = Box::new(spec.service);
             if store.feature_level() >= SHARED_DEFINITIONS_LEVEL {
                 (service, InstanceChange::Define { instance, checks, replacement })

@@ -10,6 +10,7 @@ pub(crate) fn save(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, 
     if remote.is_none() {
         options::here(context, call)?;
     }
+
     let consistency = options::consistency(context, call)?;
     let token = call.secret().to_owned().into();
     Ok(Plan::Stream(match remote {

@@ -33,12 +33,14 @@ impl AgeLimits {
                 _ => {}
             }
         }
+
         if let Some(text) = call.params.get("max_stale").filter(|text| !text.is_empty()) {
             let invalid = |_| Reply::text(400, format!("Invalid max_stale value {text:?}"));
             limits.max_stale = Some(parse_duration(text).map_err(invalid)?).filter(|max| !max.is_zero());
         }
         limits.is_cached = call.params.has("cached");
         limits.is_stale = call.params.has("stale") || limits.max_stale.is_some();
+
         if limits.allows_cache() && call.params.has("consistent") {
             let other = if limits.is_stale { "stale" } else { "cached" };
             return Err(Reply::text(400, format!("Cannot specify ?{other} with ?consistent, conflicting semantics.")));

@@ -82,6 +82,7 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, R
         let text = format!("Transaction contains too many operations ({} > {OPS_MAX})", list.len());
         return Err(Reply::text(413, text));
     }
+
     let mut ops = Vec::with_capacity(list.len());
     let mut positions = Vec::new();
     let mut invalid = Vec::new();
@@ -96,6 +97,7 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, R
             Err(OperationError::Body(reply)) => return Err(reply),
         }
     }
+
     if !invalid.is_empty() {
         // The response also lists the operations that the state would refuse, which only the leader knows for sure.
         if !context.view.leading {
@@ -107,6 +109,7 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, R
         let pretty = super::pretty(context.facts, call);
         return Ok(Plan::Answer(answer::with_missing_rule(wire::transaction_failed(invalid, pretty).into(), &others)));
     }
+
     // A transaction that only reads needs no log entry, unless a sequencer must be checked.
     match read_only_lookups(&ops).filter(|_| fence.is_none()) {
         Some(looks) => options::read_now(context, call, Query::Txn { looks }),
@@ -171,6 +174,7 @@ fn key_operation(op: b::KeyOperation, value_max: usize) -> Result<TxnOp, Operati
     let holder = op.session.unwrap_or_default();
     let flags = op.flags.unwrap_or_default();
     let index = Index(op.index.unwrap_or_default());
+
     let value = lictor_config::encoding::base64(&op.value).map_err(|bad| {
         let position = match bad {
             DecodeError::InvalidByte(position, _) | DecodeError::InvalidLastSymbol { offset: position, .. } => position,
@@ -183,6 +187,7 @@ fn key_operation(op: b::KeyOperation, value_max: usize) -> Result<TxnOp, Operati
         return Err(OperationError::Body(Reply::text(413, text)));
     }
     let value = Bytes::from(value);
+
     let key = if matches!(verb.as_str(), "get-tree" | "delete-tree") { key } else { require_name(key, "key")? };
     let parse_session = |text: &str| session::holder(text).map_err(ValidationError::from);
     Ok(match verb.as_str() {

@@ -103,6 +103,7 @@ pub fn merge(mut replies: Vec<(&str, Reply)>, facts: &Facts, call: &Call) -> Rep
     let read = |reply: &Reply| serde_json::from_slice::<Value>(&reply.body).ok().filter(|_| reply.status == 200);
     let (_, own) = replies.remove(0);
     let Some(mut report) = read(&own) else { return own };
+
     let mut missing = Vec::new();
     for (datacenter, reply) in replies {
         match read(&reply).and_then(|other| other.get("Usage")?.get(datacenter).cloned()) {

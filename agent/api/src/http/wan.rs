@@ -197,9 +197,11 @@ pub fn replication_status(context: &Context<'_>, call: &Call, status: &WanStatus
     let index = copy.and_then(|copy| copy.version).map_or(0, |version| version.index.0);
     let time = |unix_ms: Option<u64>| unix_ms.map_or_else(|| acl::ZERO_TIME.to_owned(), wire::rfc3339);
     let enabled = confirmed.is_some();
+
     let is_operator_route = is_operator_route(call);
     // Conflicts name policies and tokens.
     let may_read = is_operator_route && context.speaker.may.allows(Access::Read, Resource::Acl, "");
+
     let shown = Replication {
         enabled,
         running: enabled && copy.is_some(),

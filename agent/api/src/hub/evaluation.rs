@@ -242,6 +242,7 @@ impl Evaluation {
         let permissions = &self.key.2;
         let key = (scope.clone(), permissions.clone());
         let mut history = self.evaluator.histories.take(&key).and_then(|history| history.advance(store, permissions));
+
         let (version, encoded) = match history.as_ref().and_then(|history| history.delta(version, store, permissions)) {
             Some(delta) => (delta.version, wire::view(Some(&delta.nodes), &delta.rows)),
             None => {
@@ -253,6 +254,7 @@ impl Evaluation {
                 (fingerprint, wire::view(None, &part.changes(since)))
             }
         };
+
         if let Some(history) = history {
             let size = history.size();
             self.evaluator.histories.put(key, history, size, self.started);

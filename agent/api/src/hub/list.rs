@@ -70,6 +70,7 @@ impl ListRead<'_> {
         let block_of = |node: &Arc<str>| blocks.partition_point(|block| block.start <= *node) - 1;
         let mut touched: Vec<usize> = self.store.changed_nodes(&nodes)?.iter().map(block_of).collect();
         touched.dedup();
+
         let mut changed = false;
         for at in touched {
             let (new, rows) = self.block(&blocks[at].start, blocks.get(at + 1).map(|next| &next.start));
@@ -83,6 +84,7 @@ impl ListRead<'_> {
                 changed = true;
             }
         }
+
         if changed {
             encoded = self.join(&mut blocks, encoded.body);
         }

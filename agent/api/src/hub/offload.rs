@@ -135,9 +135,11 @@ impl Hub {
         let key = self.keys.get(&group_id)?;
         let group = self.groups.get_mut(key)?;
         let Progress::Queued { lane, ticket, size } = group.progress else { return None };
+
         queues.groups.remove(&(lane, ticket));
         queues.running[lane as usize].insert(group_id, ticket);
         group.progress = Progress::Running { next: None, late: BTreeSet::new() };
+
         let lowest = group.members.first()?.0;
         let highest = group.members.last()?.0;
         let all_wait = group.expired.is_empty() && (key.0.index_rises() || lowest == highest);
@@ -163,6 +165,7 @@ impl Hub {
         let ticket = self.queues.running[lane as usize].remove(&group_id);
         self.counters.evaluations += 1;
         self.counters.encodes += u64::from(encoded.is_some());
+
         let Some(group) = self.groups.get_mut(&key) else { return };
         let Progress::Running { next, late } = std::mem::take(&mut group.progress) else { return };
         let mut woken = if failed {
@@ -172,6 +175,7 @@ impl Hub {
         };
         woken.extend(&group.expired);
         woken.retain(|id| !late.contains(id));
+
         let lacks_response = encoded.is_none() && !woken.is_empty();
         if let Some(encoded) = encoded {
             let found = Found { index, encoded, filtered, view };
@@ -184,6 +188,7 @@ impl Hub {
             let found = if keeps_view { found } else { Found { view: Arc::clone(&self.view), ..found } };
             self.answer(woken, &found, responses);
         }
+
         self.close_if_unused(group_id);
         // It keeps its ticket, which barriers may wait for.
         if let Some(ticket) = next.or_else(|| ticket.filter(|_| lacks_response))

@@ -37,6 +37,7 @@ pub(super) fn spawn(
     tasks.spawn(statsd::run(Arc::clone(&dispatcher.handle)));
     tasks.spawn(backups::run(Arc::clone(dispatcher)));
     tasks.spawn(service_manager::ready_without_join());
+
     dispatcher.state.servers().history().clone_from(&peers.history);
     let mesh = config.mesh_bootstrap.clone();
     for task in Task::all(config) {

@@ -57,6 +57,7 @@ fn save_if_due(host: &Dispatcher, interval: Duration, newest: &mut Option<Newest
     if !view.caught_up {
         return Ok(());
     }
+
     let restore = view.store.last_restore();
     let newest = match newest {
         Some(newest) if newest.backups == backups => newest,
@@ -68,6 +69,7 @@ fn save_if_due(host: &Dispatcher, interval: Duration, newest: &mut Option<Newest
             restore,
         }),
     };
+
     let now_ms = clock::unix_ms();
     // The date may have been set back.
     let is_recent = |current_ms| Duration::from_millis(now_ms.abs_diff(current_ms)) < interval;
@@ -79,6 +81,7 @@ fn save_if_due(host: &Dispatcher, interval: Duration, newest: &mut Option<Newest
     if is_saved && view.is_outdated(host.now()) {
         return Ok(());
     }
+
     let config = host.facts().config.backups;
     let retention = Retention { scheduled: config.retain, daily: config.retain_daily };
     if !is_saved {

@@ -43,6 +43,7 @@ pub(crate) async fn run(dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
     let data_dir = &dispatcher.handle.facts.config.data_dir;
     let conditions = dispatcher.state.conditions();
     let addresses = address::own(&dispatcher.handle.facts.config);
+
     let machine = || async {
         let mut found = tls.conditions();
         found.extend(address::lost(&addresses));
@@ -60,6 +61,7 @@ pub(crate) async fn run(dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
             save_changes(conditions, dir).await;
         }
     };
+
     tokio::join!(
         tasks::conditions::run(&*dispatcher, conditions, machine),
         save,

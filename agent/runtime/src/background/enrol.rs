@@ -92,11 +92,13 @@ async fn retry_until_success<T>(
             Ok(response) => return response,
             Err(error) => error,
         };
+
         let problem = error.to_string();
         let delay = match error {
             AttemptError::Settings(failures) if failures.has_denial() => retry.refused(&problem),
             _ => retry.failed(&problem),
         };
+
         // No port is open yet, so `doctor` can learn the reason only from the data directory.
         if let Some(dir) = config.data_dir.clone().filter(|_| problem != saved) {
             let condition =
@@ -126,6 +128,7 @@ pub(crate) async fn settings(config: &Resolved, introduction: &Introduction) -> 
         Ok(Some(saved)) => invitation::warn_of_new_name(&saved),
         Ok(None) => {}
     }
+
     let request = SettingsFetch::new(config, introduction)?;
     let received =
         retry_until_success("waiting for settings from the servers", config, async || request.send().await).await;
@@ -295,6 +298,7 @@ pub(crate) async fn certificate(client: &Client, tls: &Tls, facts: &Arc<Facts>, 
     let config = &facts.config;
     let mdns = MdnsDiscovery::default();
     let certificate = Certificate::new(client, tls, config);
+
     let request = async || {
         let found = find_servers(facts, &mdns).await?;
         let hint =
@@ -313,6 +317,7 @@ pub(crate) async fn certificate(client: &Client, tls: &Tls, facts: &Arc<Facts>, 
         tokio::time::sleep(FIRST_CERTIFICATE_TIMEOUT).await;
         use_stored_certificate(tls, config)
     };
+
     tokio::select! {
         () = retry_until_success("waiting for a certificate from the servers", config, request) => {}
         true = stored => {

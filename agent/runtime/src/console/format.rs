@@ -95,6 +95,7 @@ fn compose(json: bool, level: LogLevel, module: &str, fields: Fields) -> String 
     let mut time = String::new();
     // A line without its time is better than none.
     let _ = SystemTime.format_time(&mut Writer::new(&mut time));
+
     if json {
         let mut object = serde_json::Map::new();
         let mut set = |key: &str, value: String| object.insert(key.to_owned(), value.into());
@@ -105,6 +106,7 @@ fn compose(json: bool, level: LogLevel, module: &str, fields: Fields) -> String 
         object.extend(fields.rest.into_iter().map(|(key, value)| (key.to_owned(), value)));
         return escape::line(&Value::Object(object).to_string()) + "\n";
     }
+
     let level = format!("[{}]", level.name());
     let mut line = format!("{time} {level:<7} {module}: {}", fields.message);
     if !fields.rest.is_empty() {

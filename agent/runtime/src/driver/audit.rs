@@ -42,6 +42,7 @@ impl<'a> AuditRecord<'a> {
         if is_unknown_token(reply) {
             self.unresolved = None;
         }
+
         let token_accepted = matches!(reply.status, 200 | 404 | 409) || reply.header(MISSING_RULE).is_some();
         if let Some(secret) = self.unresolved.as_ref().filter(|_| self.is_forwardable && token_accepted)
             && let Some(caller) = Box::pin(authorize::identify_at_leader(self.host, secret)).await

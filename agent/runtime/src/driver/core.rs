@@ -25,6 +25,7 @@ pub(crate) fn run(mut agent: Agent, handle: &Arc<Handle>, mut runner: EffectRunn
     let mut reported_ms_at_zero = clock::unix_ms_at_zero();
     let mut reported_work = clock::thread_time();
     let mut next_work_report = clock::now();
+
     while is_open {
         let timeout =
             agent.deadline().map_or(TURN_INTERVAL_MAX, |deadline| deadline.since(clock::now())).min(TURN_INTERVAL_MAX);
@@ -33,6 +34,7 @@ pub(crate) fn run(mut agent: Agent, handle: &Arc<Handle>, mut runner: EffectRunn
         if let Some(arrival) = backlog.oldest() {
             handle.meter.took(Metric::TurnDelay, start.since(arrival));
         }
+
         let unix_ms_at_zero = clock::unix_ms_at_zero();
         if unix_ms_at_zero.abs_diff(reported_ms_at_zero) > DRIFT_MAX_MS {
             reported_ms_at_zero = unix_ms_at_zero;
@@ -42,6 +44,7 @@ pub(crate) fn run(mut agent: Agent, handle: &Arc<Handle>, mut runner: EffectRunn
             agent.step(start, event, &mut effects);
             clock::now()
         });
+
         let now = clock::now();
         if now >= next_work_report && agent.role().is_some() {
             let work = clock::thread_time();
@@ -49,11 +52,13 @@ pub(crate) fn run(mut agent: Agent, handle: &Arc<Handle>, mut runner: EffectRunn
             reported_work = work;
             next_work_report = now + WORK_INTERVAL;
         }
+
         agent.finish(now, &mut effects);
         let effect_count = effects.len();
         for effect in effects.drain(..) {
             runner.carry_out(effect);
         }
+
         let took = clock::now().since(start);
         handle.meter.counted(agent.counts());
         if let deferred @ 1.. = agent.take_deferred_count() {

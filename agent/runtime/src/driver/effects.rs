@@ -224,6 +224,7 @@ impl EffectRunner {
         let replaced = touched.all;
         self.hub.published(Arc::clone(&view), touched);
         let old = self.handle.view.swap(Arc::clone(&view));
+
         if forward::leadership_differs(&old, &view) {
             self.handle.leadership.send_modify(|changes| *changes += 1);
         }
@@ -232,12 +233,14 @@ impl EffectRunner {
         } else if !view.leading && view.leader.is_some() && view.leader != old.leader {
             self.handle.meter.count(Metric::StateFollower, 1);
         }
+
         if old.caught_up && old.store.feature_level() < view.store.feature_level() {
             tracing::info!("the cluster has reached feature level {}", view.store.feature_level());
         }
         if old.applied != view.applied {
             self.handle.applied.send_replace(view.applied.0);
         }
+
         if replaced {
             // This may drop the last reference to the old catalog, which takes long.
             tokio::task::spawn_blocking(move || drop(old));

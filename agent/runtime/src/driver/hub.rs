@@ -214,17 +214,20 @@ fn run(
     };
     let mut waiters: HashMap<WaitId, ResultSender> = HashMap::new();
     let mut answers = Vec::new();
+
     loop {
         let timeout = hub.deadline().map_or(Duration::from_secs(60), |deadline| deadline.since(clock::now()));
         let message = inbox.take(timeout);
         // After a view, the inbox has looked ahead: whatever is sent later unparks this thread.
         let is_drained = matches!(message, Ok(Message::Published(..))) && inbox.next.is_none();
         let was_idle = waiters.is_empty();
+
         if renewals.pending.load().is_some()
             && let Some(view) = renewals.pending.swap(None)
         {
             hub.published(view, &Touched::default(), &mut answers);
         }
+
         match message {
             Ok(Message::Wait(waiter, sender)) => {
                 let id = waiter.id;
@@ -256,16 +259,19 @@ fn run(
             Err(RecvTimeoutError::Timeout) => {}
             Ok(Message::Stop) | Err(RecvTimeoutError::Disconnected) => return,
         }
+
         hub.timer(clock::now(), &mut answers);
         while let Some((workers, evaluation)) = workers.as_ref().zip(hub.next_evaluation()) {
             workers.start(evaluation);
         }
         count(&handle.meter, std::mem::take(&mut hub.counters));
+
         for (id, found) in answers.drain(..) {
             if let Some(sender) = waiters.remove(&id) {
                 let _ = sender.send(Ok(found));
             }
         }
+
         if is_drained && was_idle {
             thread::park_timeout(IDLE_DELAY);
         }

@@ -170,11 +170,13 @@ impl Handle {
             Command::Prepared(_) => Some(meter::Metric::PreparedApply),
             _ => None,
         };
+
         let _in_flight = self.in_flight.subscribe();
         self.meter.count(meter::Metric::RaftApply, 1);
         let start = clock::now();
         let answer = self.request(deadline, |ticket| Event::Write { ticket, command }).await;
         let took = clock::now().since(start);
+
         if matches!(answer, Answer::Applied(_)) {
             self.meter.took(meter::Metric::CommitTime, took);
             if let Some(kind) = kind {

@@ -69,6 +69,7 @@ impl LightAgent {
         let tls = Arc::new(Tls::new(&config.tls)?);
         let hello = crate::background::enrol::hello(&config, id);
         let client = Arc::new(Client::new(hello, tls).bound_to(config.addresses.bind));
+
         let owned = LocalRegistry::start(registry_settings(&config, id), None, Vec::new(), rng.split(), now);
         let settings = GossipConfig::lan(&config.datacenter, [0; 12]);
         let address = SocketAddr::new(config.addresses.advertise, config.ports.serf_lan);
@@ -76,6 +77,7 @@ impl LightAgent {
         let identity = Identity { id, counter: 1, address };
         let gossip = Gossip::new(settings, identity, facts.node_name.clone(), BTreeMap::new(), rng.split(), now)?;
         let mut agent = Agent::new(AgentComponents { facts: Arc::clone(&facts), gossip, role: None, owned });
+
         let dispatcher = Dispatcher::new(DispatcherParts {
             state: request_state(&facts.config),
             handle: Arc::new(Handle::new(facts, Arc::new(agent.local_view()))),

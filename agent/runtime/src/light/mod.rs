@@ -38,6 +38,7 @@ impl Fleet {
         let config = lictor_config::of(config);
         let lineage =
             servers.iter().find_map(|server| ServerTags::of(server)?.cluster).map(Lineage::of).ok_or("no cluster")?;
+
         let address = SocketAddr::new(config.addresses.advertise, config.ports.serf_lan);
         // The agents read no tags of each other, and equal ones keep their passes over the list short.
         let tags = Arc::default();
@@ -48,6 +49,7 @@ impl Fleet {
             status: MemberStatus::Alive,
             tags: Arc::clone(&tags),
         };
+
         let mut fleet = Self {
             shared: Shared::new(&config)?,
             responder: Responder::bind(&config, address, lineage).await?,

@@ -56,6 +56,7 @@ impl Query {
                 }
             }
         }
+
         // DNS-SD requires the form `_name._tcp`.
         let service = service.trim_matches(['_', '.']);
         let protocol = if service.ends_with("._tcp") || service.ends_with("._udp") { "" } else { "._tcp" };
@@ -106,6 +107,7 @@ impl MdnsDiscovery {
 
     fn search(&self, query: &Query, facts: &Facts) -> Result<Vec<SocketAddr>, mdns_sd::Error> {
         let daemon = self.announce(&query.service, facts)?;
+
         let mut found = Vec::new();
         let events = daemon.browse(&query.service)?;
         let until = crate::os::clock::now() + query.timeout;
@@ -119,6 +121,7 @@ impl MdnsDiscovery {
             }
         }
         daemon.stop_browse(&query.service)?;
+
         if !facts.config.bootstrap {
             found.retain(|address| *address != own);
         }

@@ -60,15 +60,19 @@ impl Sockets {
                 }
             }
         }
+
         let keys = Keys { port: "ports.https", address: "addresses.https" };
         let https =
             config.addresses.https.iter().map(|address| tcp("HTTPS", *address, keys)).collect::<Result<_, _>>()?;
+
         let bind_dns = |address: &SocketAddr| lictor_dns::server::bind(*address, DNS_SOCKETS).map_err(BindError::Dns);
         let dns = config.addresses.dns.iter().map(bind_dns).collect::<Result<_, _>>()?;
+
         let (gossip_tcp, gossip_udp) = lan(config)?;
         let keys = Keys { port: "ports.server", address: "bind_addr" };
         let rpc = if config.server { &config.addresses.cluster.rpc[..] } else { &[] };
         let rpc = tcp_at_each("server RPC", rpc, config.ports.server, keys)?;
+
         Ok(Self { http, http_unix, https, dns, gossip_udp, gossip_tcp, rpc })
     }
 }

@@ -198,6 +198,7 @@ fn disk(path: &str) -> Result<Value, FileError> {
         found.files_free().into(),
     ]
     .map(|number: u64| number);
+
     let used = blocks.saturating_sub(free) * unit;
     let inodes_used = inodes.saturating_sub(inodes_free);
     Ok(json!({
@@ -222,6 +223,7 @@ fn mounted(path: &str) -> Option<String> {
 fn system() -> Value {
     let line = |path: &str| fs::read_to_string(path).map(|text| text.trim().to_owned()).unwrap_or_default();
     let uptime = line("/proc/uptime").split('.').next().and_then(|text| text.parse::<u64>().ok()).unwrap_or_default();
+
     let release = line("/etc/os-release");
     let release: BTreeMap<&str, &str> = release
         .lines()
@@ -230,10 +232,12 @@ fn system() -> Value {
         .collect();
     let word = |key: &str| release.get(key).copied().unwrap_or_default();
     let family = word("ID_LIKE").split(' ').next().filter(|family| !family.is_empty()).unwrap_or_else(|| word("ID"));
+
     let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
     let numbered =
         |name: std::ffi::OsString| name.to_str().is_some_and(|name| name.bytes().all(|b| b.is_ascii_digit()));
     let ids = ["/sys/class/dmi/id/product_uuid", "/etc/machine-id", "/proc/sys/kernel/random/boot_id"].map(line);
+
     json!({
         "hostname": host_name(),
         "uptime": uptime, "bootTime": if uptime == 0 { 0 } else { (clock::unix_ms() / 1000).saturating_sub(uptime) },

@@ -126,6 +126,7 @@ impl Message {
                 result => break result?,
             }
         };
+
         let mut descriptors = Vec::new();
         let mut sender = None;
         for control in received.cmsgs()? {
@@ -135,6 +136,7 @@ impl Message {
                 _ => {}
             }
         }
+
         let length = received.bytes;
         text.truncate(length);
         Ok(sender.map(|sender| Self { text, descriptors, sender }))

@@ -76,6 +76,7 @@ async fn exec(
 ) -> Result<(Option<i32>, CapturedOutput), DockerError> {
     let docker = Docker::new(host)?;
     let command = (container.to_owned(), args.to_vec());
+
     let earlier = unfinished.lock().iter().find(|program| program.command == command).map(|program| program.id.clone());
     if let Some(id) = earlier {
         let response = docker.send(Method::GET, &format!("/exec/{id}/json"), &Value::Null).await?;
@@ -84,10 +85,12 @@ async fn exec(
         }
         unfinished.lock().retain(|program| program.id != id);
     }
+
     let request = json!({"AttachStdout": true, "AttachStderr": true, "Cmd": args});
     let created = docker.send(Method::POST, &format!("/containers/{container}/exec"), &request).await?;
     let created = read_json(created).await?;
     let id = created["Id"].as_str().ok_or("the answer names no program")?;
+
     let mut guard = RunGuard { unfinished, program: Some(Program { command, id: id.to_owned() }) };
     let started = docker.send(Method::POST, &format!("/exec/{id}/start"), &json!({"Detach": false})).await?;
     if !started.status().is_success() {
@@ -96,6 +99,7 @@ async fn exec(
     }
     let output = read(reqwest::Body::from(started), output_max).await?;
     guard.program = None;
+
     let ended = read_json(docker.send(Method::GET, &format!("/exec/{id}/json"), &Value::Null).await?).await?;
     let code = ended["ExitCode"].as_i64().and_then(|code| i32::try_from(code).ok());
     Ok((code, output))

@@ -104,6 +104,7 @@ impl Execution<'_> {
     ) -> Result<Step, Failure> {
         let host = url.host_str().unwrap_or_default();
         let peers = self.resolve(&format!("{host}:{}", url.port_or_known_default().unwrap_or_default()), limit).await?;
+
         // Other requests must not be repeated when an idle connection fails.
         let keeps_alive = probe.keeps_alive() && request.method().is_safe();
         if keeps_alive {
@@ -112,6 +113,7 @@ impl Execution<'_> {
                 return Ok(step);
             }
         }
+
         let stream = dial::any(&peers).await.inspect_err(|_| *failed_peer = peers.first().copied())?;
         let target = if keeps_alive {
             // Firewalls silently drop idle connections, and the next run would time out.
@@ -120,6 +122,7 @@ impl Execution<'_> {
         } else {
             None
         };
+
         let (mut connection, until) = if url.scheme() == "http" {
             (Connection::http1(stream).await?, Some(clock::now() + LIFETIME))
         } else {
@@ -130,6 +133,7 @@ impl Execution<'_> {
             })
             .await?
         };
+
         let response = connection.send(request).await?;
         let step = connection.drive(receive(response, url, probe)).await;
         if let Some((target, until)) = target.zip(until) {
@@ -186,6 +190,7 @@ impl Execution<'_> {
             Err(Outcome::Failure { cause, .. }) => return Err(format!("proxyconnect tcp: {cause}").into()),
             Err(other) => return Ok(Step::Done(other)),
         };
+
         if url.scheme() == "http" && !proxy::is_socks(proxy) {
             *request.uri_mut() = format!("http://{}{}", authority(url), request.uri()).parse()?;
             request.headers_mut().extend(basic_credentials(proxy).map(|value| (PROXY_AUTHORIZATION, value)));
@@ -198,6 +203,7 @@ impl Execution<'_> {
             }
             stream = proxy::tunnel(stream, proxy, &target).await?;
         }
+
         let mut connection = if url.scheme() == "http" {
             Connection::http1(stream).await?
         } else {
@@ -205,6 +211,7 @@ impl Execution<'_> {
             Connection::https(self.start_tls(stream, url.host_str().unwrap_or_default(), &probe.tls, config).await?)
                 .await?
         };
+
         let response = connection.send(request).await?;
         Ok(connection.drive(receive(response, url, probe)).await)
     }
@@ -232,6 +239,7 @@ impl Execution<'_> {
             headers.remove(TRANSFER_ENCODING);
             headers.insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
         }
+
         for _ in 0..=REDIRECTS_MAX {
             if !matches!(url.scheme(), "http" | "https") {
                 return match self.monitor {
@@ -239,12 +247,14 @@ impl Execution<'_> {
                     None => Err("URL scheme is not allowed".into()),
                 };
             }
+
             let mut request = probe.request(&url, &method, &headers)?;
             // The credentials in a URL are for its own port.
             let inherited = || basic_credentials(&first).filter(|_| first.origin() == url.origin());
             if let Some(credentials) = basic_credentials(&url).or_else(inherited) {
                 request.headers_mut().entry(AUTHORIZATION).or_insert(credentials);
             }
+
             let step = match self.proxy_for(&url, &probe) {
                 Some(proxy) => Box::pin(self.request_through(&proxy, &url, request, &probe, limit)).await?,
                 None => self.request_directly(&url, request, &probe, limit, failed_peer).await?,
@@ -283,6 +293,7 @@ async fn read_outcome(mut response: Response<Incoming>, probe: &HttpProbe<'_>) -
         Some(phrase) => String::from_utf8_lossy(phrase.as_bytes()).into_owned(),
         None => code.canonical_reason().unwrap_or_default().to_owned(),
     };
+
     let mut body = Tail::new(probe.output_max);
     let pattern = probe.matcher.filter(|_| code.is_success());
     let mut start = Vec::new();
@@ -305,12 +316,14 @@ async fn read_outcome(mut response: Response<Incoming>, probe: &HttpProbe<'_>) -
     let left = probe.until.since(clock::now()).saturating_sub(TIMEOUT_MARGIN);
     // A body that never ends must leave time for the match.
     let _whole = timeout(if pattern.is_some() { left - left / 10 } else { left.min(BODY_TIME) }, rest).await;
+
     if let Some(pattern) = pattern {
         match pattern.matches(start, probe.until - TIMEOUT_MARGIN).await {
             Ok(true) => return Outcome::Answered { code: code.as_u16(), reason, body: body.finish() },
             Ok(false) => {}
             Err(outcome) => return outcome,
         }
+
         let url = lictor_base::redact::url(probe.url);
         let pattern = pattern.as_str();
         let body = body.finish().text();

@@ -74,6 +74,7 @@ impl Execution<'_> {
             Ok(stream) => stream,
             Err(outcome) => return outcome,
         };
+
         let scheme = if tls.is_some() { "https" } else { "http" };
         // Proxies route by the authority, and grpc-go sends the TLS server name as that.
         let name = tls.map(|tls| &tls.server_name).filter(|name| !name.is_empty());
@@ -86,6 +87,7 @@ impl Execution<'_> {
             Ok(request) => request,
             Err(error) => return failed("gRPC check", "", &error),
         };
+
         let check = async {
             let (requests, connection) = h2::client::handshake(stream).await?;
             let call = async {
@@ -96,6 +98,7 @@ impl Execution<'_> {
                 let (message, trailers) = read(body).await?;
                 Ok(parse_health(&head.headers, &message, &trailers).with_contact(Some(Contact::Responds)))
             };
+
             let mut call = std::pin::pin!(call);
             let ended = tokio::select! {
                 call = &mut call => return call,
@@ -133,6 +136,7 @@ pub(super) fn parse_health(headers: &HeaderMap, message: &[u8], trailers: &Heade
         let reason = text("grpc-message").unwrap_or_default();
         return Outcome::Failed(format!("rpc error: code = {name} desc = {reason}"));
     }
+
     // After the five bytes of gRPC comes field 1, the state; its default is not sent.
     let state = match message.get(5..) {
         Some([0x08, state, ..]) => *state,

@@ -41,6 +41,7 @@ async fn echo(socket: Socket, peer: SocketAddr) -> io::Result<()> {
     socket.set_nonblocking(true)?;
     socket.connect(&peer.into())?;
     let socket = UdpSocket::from_std(socket.into())?;
+
     let (request_type, reply_type) = if peer.is_ipv4() { (8, 0) } else { (128, 129) };
     let payload = clock::now().0.to_be_bytes();
     let mut request = [[request_type, 0, 0, 0, payload[6], payload[7], 0, 1], payload].concat();
@@ -51,6 +52,7 @@ async fn echo(socket: Socket, peer: SocketAddr) -> io::Result<()> {
         request[2..4].copy_from_slice(&(!(sum + (sum >> 16)) as u16).to_be_bytes());
     }
     socket.send(&request).await?;
+
     loop {
         // The IP header may come first.
         let mut packet = [0; 128];

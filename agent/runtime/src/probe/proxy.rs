@@ -63,6 +63,7 @@ impl Proxies {
             "https" => &self.https,
             _ => &None,
         };
+
         let host = url.host_str()?.trim_start_matches('[').trim_end_matches(']').trim_end_matches('.');
         let address = host.parse::<IpAddr>().ok();
         let port = url.port_or_known_default();

@@ -94,12 +94,14 @@ async fn supervise(
             },
         }
     };
+
     let exited = matches!(end, End::Exited(_));
     if exited {
         group.release()
     } else {
         group.kill()
     }
+
     let rest = async {
         if !exited {
             let _reaped = group.leader.wait().await;
@@ -109,6 +111,7 @@ async fn supervise(
         }
     };
     let _complete = timeout(GRACE, rest).await;
+
     let output: CapturedOutput = tail.finish();
     match end {
         End::Exited(code) => Outcome::Exited { code, output },

@@ -86,6 +86,7 @@ impl Execution<'_> {
         let target = Target { address: stream.peer_addr()?, host: host.to_owned(), tls: Some(tls.clone()) };
         // After a resumed handshake of TLS 1.2, the request would wait for a delayed acknowledgement.
         stream.set_nodelay(true)?;
+
         let cached = sessions.take(&target, clock::now());
         let is_cached = cached.is_some();
         let (session, until) = cached.unwrap_or_else(|| {
@@ -93,6 +94,7 @@ impl Execution<'_> {
             config.resumption = Resumption::in_memory_sessions(1);
             (config.into(), clock::now() + LIFETIME)
         });
+
         let result = self.start_tls(stream, host, tls, Arc::clone(&session)).await;
         let secured = match result.inspect_err(|_| sessions.clear(&target)) {
             // Some servers issue sessions, and abort the handshakes that offer them.
@@ -102,6 +104,7 @@ impl Execution<'_> {
             }
             result => result?,
         };
+
         let (_, connection) = secured.get_ref();
         let is_lasting = connection.handshake_kind() == Some(HandshakeKind::Resumed)
             || connection.peer_certificates().is_some_and(|chain| outlasts_sessions(chain, clock::unix_ms()));

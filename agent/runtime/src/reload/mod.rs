@@ -116,6 +116,7 @@ impl Reloadable {
             Err(refused) => refused,
         };
         service_manager::reloaded();
+
         let refused = reloaded.refused.first().map(|problem| Condition::new(ConditionKind::ConfigRefused, problem));
         self.dispatcher.state.conditions().set(Source::Reload, refused, clock::now());
         for problem in &reloaded.refused {
@@ -131,14 +132,17 @@ impl Reloadable {
         let handle = &self.dispatcher.handle;
         let facts = &handle.facts;
         let registry = settings::registry_settings(config, facts.node_id);
+
         self.tls.reload(&config.tls)?;
         grpc::configure_tls(&facts.config, &config.grpc, &self.tls);
         claims::configure(handle, &config.tls, &self.tls)?;
         let sent = handle.mailbox.push(Lane::Consensus, Event::VerifyIncoming(config.tls.rpc.verify_incoming));
         sent.map_err(|_full| ApplyError::Busy("the TLS settings"))?;
+
         let voters =
             Event::VoterSettings { expect: config.bootstrap_expect, autopilot: Box::new(config.autopilot.clone()) };
         handle.mailbox.push(Lane::Consensus, voters).map_err(|_full| ApplyError::Busy("the settings of autopilot"))?;
+
         self.apply_dns(config)?;
         self.staleness.store(Arc::new(Staleness::of(&config.dns_config)));
         self.dispatcher.followed.lock().configure(&config.dns_config);
@@ -148,6 +152,7 @@ impl Reloadable {
         self.dispatcher.rates.set(config.limits.rates);
         self.apply_metric_filters(&config.telemetry);
         (self.log_level)(config.log.level);
+
         self.dispatcher.configure_tokens(config.acl.tokens.clone(), clock::now() + TIMEOUT).await;
         match handle.configure(registry, Arc::clone(&config.debug), clock::now() + TIMEOUT).await {
             Answer::Done => Ok(()),

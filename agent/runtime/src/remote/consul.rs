@@ -62,6 +62,7 @@ impl ConsulTransport {
     async fn exchange(&self, to: &Connection, address: &str, call: &Call) -> Result<Reply, SendError> {
         let (client, mut url) =
             self.client(to, address).await.map_err(|error| SendError::NotSent(error.to_string()))?;
+
         url.set_path(&call.path.replace('\\', "%5C"));
         url.set_query(Some(&call.params.encode()));
         let request = http::Request::builder()
@@ -73,6 +74,7 @@ impl ConsulTransport {
         let Some(request) = request.body(call.body.clone()).ok().filter(|_| is_unchanged) else {
             return Ok(Reply::text(400, "this path or token cannot be passed to Consul"));
         };
+
         let response = client.send(request, LIMITS).await.map_err(|error| {
             // Its name may have another address by now.
             self.clients(to).1.remove(address);
@@ -82,6 +84,7 @@ impl ConsulTransport {
                 SendError::Lost(error.to_string())
             }
         })?;
+
         let (head, body) = response.into_parts();
         let is_passed = |name: &str| {
             name.starts_with("x-consul-")

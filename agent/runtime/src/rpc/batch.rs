@@ -103,6 +103,7 @@ impl Client {
         for call in &batch {
             push_frame(&mut body, &[&call.request]);
         }
+
         let callers = &Mutex::new(Vec::from_iter(batch.into_iter().map(|call| Some(call.response))));
         let receive = |RpcResponse { leader, retry_after, body }| async move {
             let mut frames = FrameReader::new(body?, CALL_MAX);
@@ -121,6 +122,7 @@ impl Client {
                 tokio::time::sleep(ABANDON_INTERVAL).await;
             }
         };
+
         let to = ConnectionKey { server: to, kind: ConnectionKind::Bulk };
         let request = RpcRequest { to, path: CALLS, body: body.into(), timeout };
         if let Some(Err(failed)) = unless(abandoned, self.send(&self.pool.get(to), request, receive)).await {

@@ -40,6 +40,7 @@ pub(crate) fn configure(handle: &Handle, config: &TlsConfig, tls: &Arc<Tls>) -> 
 pub(crate) async fn confirm(claim: ServerClaim, requires_name: bool, client: Arc<Client>, handle: Arc<Handle>) {
     let named = if requires_name { handle.named_probe_tls.load_full() } else { None };
     let Some(tls) = named.or_else(|| handle.probe_tls.load_full()) else { return };
+
     let hello = client.hello();
     let signature = frame(&rpc::encode(&Signature { from: client.engine().unwrap_or_default(), to: claim.engine }));
     let probe = |cluster| {
@@ -49,15 +50,18 @@ pub(crate) async fn confirm(claim: ServerClaim, requires_name: bool, client: Arc
         let signature = signature.clone();
         async move { client.request(claim.address, &EncodedRequest("/letters", signature), TIMEOUT).await }
     };
+
     let response = probe(claim.cluster.or(hello.cluster).unwrap_or_default()).await;
     if response.is_err() {
         return tracing::debug!("{} is not confirmed as a server: {response:?}", claim.address);
     }
+
     // A server without a cluster accepts any greeting.
     if let Some(ours) = claim.supersedes
         && !matches!(probe(ours).await, Err(Failed::Refused(_)))
     {
         return;
     }
+
     let _ = handle.mailbox.push(Lane::Consensus, Event::ServerConfirmed(claim));
 }

@@ -239,6 +239,7 @@ impl Client {
         };
         let response =
             self.send_with_credentials(&mut sender, hello, CONNECT_TIMEOUT + self.timeout_extension(kind)).await;
+
         // A slow or busy server has not rejected the certificate, and a renewal would add to its load.
         let is_busy = |response: &Response<_>| response.status() == StatusCode::SERVICE_UNAVAILABLE;
         let response = response.ok().filter(|response| !response.as_ref().is_ok_and(is_busy)).ok_or(Failed::NotSent)?;
@@ -347,6 +348,7 @@ impl Client {
             ConnectionKind::Shared => (CONNECT_TIMEOUT + self.timeout_extension(kind), pacing::SLICE),
             _ => (CONNECT_TIMEOUT, SLICE_MAX),
         };
+
         let is_proxy = |address| self.state.get().is_some_and(|state| state.servers().lock().is_proxy(address));
         let stream = match connect(timeout).await {
             Ok(stream) => stream,
@@ -357,6 +359,7 @@ impl Client {
             Err(ConnectError::Unreachable(_)) => return Err(Failed::NotSent),
             Err(error) => return Err(Failed::Refused(error.to_string())),
         };
+
         let tls_failure = TlsFailure::default();
         let observer = self.state.get().cloned().zip(key);
         let handshake = hyper::client::conn::http2::Builder::new(task::Executor)
@@ -382,6 +385,7 @@ impl Client {
                 tls_failure: Arc::clone(&tls_failure),
             }))
             .await;
+
         let Ok((sender, connection)) = handshake else { return Err(Failed::NotSent) };
         task::spawn(connection);
         Ok((sender, tls_failure))

@@ -147,6 +147,7 @@ impl Client {
                 }
             }
         });
+
         let sent = async {
             let ServerConnection { mut sender, .. } = self.connect(address).await?;
             let head = [frame(&self.signature(to)), frame(&envelope.encode())].concat();
@@ -156,6 +157,7 @@ impl Client {
         }
         .await;
         encoder.abort();
+
         if let Err(failed) = &sent {
             tracing::warn!(%to, %address, "a snapshot was not delivered: {failed:?}");
         }

@@ -85,12 +85,14 @@ impl Client {
         if connection.is_congested.load(Ordering::Relaxed) {
             return Err(RpcError::NotShareable);
         }
+
         let mut sender = connection.sender.clone();
         sender.ready().await.or(Err(RpcError::NotSent))?;
         let body = match &connection.pacer {
             Some(pacer) => Payload::new(pacer.pace([body, Bytes::new()])),
             None => full(body),
         };
+
         let exchange = async {
             let response = post(&mut sender, path, body).await.map_err(|error| failure(&error))?;
             let leader = header(&response, rpc::LEADER);
@@ -102,6 +104,7 @@ impl Client {
             };
             receive(RpcResponse { leader, retry_after, body }).await
         };
+
         let result = tokio::time::timeout(timeout, exchange).await.unwrap_or(Err(RpcError::Lost));
         if matches!(result, Err(RpcError::Lost)) {
             self.response_lost.notify_one();

@@ -75,11 +75,13 @@ impl ConnectionPool {
                 return Arc::clone(pooled);
             }
         }
+
         // Also forget the connections to servers that have moved or gone.
         pool.retain(|_, connections| {
             connections.all.retain(is_usable);
             !connections.all.is_empty()
         });
+
         let pooled = PooledConnection::default();
         let connections = pool.entry(key).or_default();
         connections.last_used = clock::now();

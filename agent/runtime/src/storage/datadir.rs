@@ -93,6 +93,7 @@ impl DataDir {
         for dir in [path.to_owned(), path.join("raft")] {
             create_directory(&dir).map_err(io("create", &dir))?;
         }
+
         let lock_path = path.join(LOCK);
         let lock = private_file_options().create(true).write(true).truncate(false).open(&lock_path);
         let lock = lock.map_err(io("open", &lock_path))?;
@@ -100,9 +101,11 @@ impl DataDir {
             TryLockError::WouldBlock => DataDirError::InUse { dir: path.to_owned() },
             TryLockError::Error(cause) => io("lock", &lock_path)(cause),
         })?;
+
         // An earlier agent in this process may have left some.
         deferred::cancel(path);
         let node_id = load_or_create_node_id(&path.join("node-id"), node_id)?;
+
         let starts_path = path.join(STARTS);
         let stored = read(&starts_path)?.and_then(|text| text.trim().parse::<u64>().ok()).unwrap_or_default();
         // At least the wall clock: after its directory was emptied, a node must still override its own past.
@@ -112,6 +115,7 @@ impl DataDir {
             Err(cause) if is_full(&cause) => {}
             written => written.map_err(io("write", &starts_path))?,
         }
+
         Ok(Self { path: path.to_owned(), _lock: lock, node_id, starts })
     }
 
@@ -176,6 +180,7 @@ fn load_or_create_node_id(path: &Path, given: Option<Uuid>) -> Result<Uuid, Data
             _ => Ok(kept),
         };
     }
+
     let known = match given {
         None if has_content(&log) => stored_node(FileBackend::open(&log)?, &log)?,
         given => given,
@@ -188,6 +193,7 @@ fn load_or_create_node_id(path: &Path, given: Option<Uuid>) -> Result<Uuid, Data
             cause,
         })?,
     };
+
     let written = replace(path, id.to_string().as_bytes());
     written.map_err(|cause| DataDirError::Io { what: "write", path: path.to_owned(), cause })?;
     Ok(id)

@@ -102,6 +102,7 @@ pub(crate) fn load(config: &Resolved) -> Result<Vec<Key>, KeyringFileError> {
 pub fn peek(config: &Resolved) -> Result<Vec<Key>, KeyringFileError> {
     let configured: Vec<Key> = config.encrypt.iter().cloned().collect();
     let Some(dir) = config.data_dir.as_ref().filter(|_| !config.disable_keyring_file) else { return Ok(configured) };
+
     match read(dir)? {
         changed if !changed.is_empty() => Ok(changed),
         _ if configured.is_empty() => read_file(&dir.join(CONFIGURED)),

@@ -76,6 +76,7 @@ pub(crate) fn open(data_dir: Option<&DataDir>, node: Uuid, can_join: bool) -> Re
             }
         }
     };
+
     let OpenLog { recovered, snapshot, .. } = &log;
     tracing::info!(engine = %recovered.engine, entries = recovered.log.len(), index = %snapshot.index(), server = true, "log opened");
     Ok(log)
@@ -127,6 +128,7 @@ fn set_remains_aside(database: &Path, can_join: bool) -> Result<(), OpenError> {
             what: "it is missing or empty".to_owned(),
         });
     }
+
     let count = segments.set_aside()?;
     if exists {
         file::orphan(database).map_err(|cause| unreadable(database, cause))?;

@@ -62,11 +62,13 @@ impl Records {
         if path.exists() && !has_content(&path) && copied_commits != Some(0) {
             return Err(damaged(&path, "it is empty".to_owned()));
         }
+
         let (opened, is_writable) = match open(&path) {
             Err(OpenError::Full { .. }) => (open_without_writing(&path), false),
             opened => (opened, true),
         };
         let open = opened.map_err(|error| unusable(&path, error))?;
+
         let all = read_all(&open.0).map_err(|error| damaged(&path, error.to_string()))?;
         let commits = read_commits(&open.0).map_err(|error| damaged(&path, error.to_string()))?;
         if copied_commits > Some(commits) {
@@ -76,6 +78,7 @@ impl Records {
                 path.display()
             );
         }
+
         let records =
             Self { path, open: is_writable.then_some(open), failure: None, unwritten: all.is_none(), commits };
         Ok((records, all.unwrap_or_default()))

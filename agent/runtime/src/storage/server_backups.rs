@@ -107,6 +107,7 @@ impl ServerBackups {
         let directory = Directory::new(dir);
         directory.remove_partial(u64::MAX)?;
         let path = directory.next_path(now_ms)?;
+
         let write_file = || {
             reserve.check(dir, 0)?;
             let (partial, file) = os::create_temporary(&unverified_path(&path))?;
@@ -116,6 +117,7 @@ impl ServerBackups {
             partial.persist(&path)?;
             os::sync_directory_if_readable(dir)
         };
+
         let result = write_file().or_else(|error| {
             let is_short = error.kind() == io::ErrorKind::StorageFull;
             if is_short && self.make_room(now_ms, &write, |bytes| reserve.shortage(dir, bytes))? {
@@ -141,12 +143,14 @@ impl ServerBackups {
         if removable <= shortage(0) {
             return Ok(false);
         }
+
         let mut size = ByteCount(0);
         write(&mut size)?;
         let mut missing = shortage(size.0);
         if missing > removable {
             return Ok(false);
         }
+
         for file in files {
             if missing == 0 {
                 break;

@@ -33,6 +33,7 @@ pub(crate) fn registrations(data_dir: &Path, records: &mut Records) -> Result<St
     if !records.is_unwritten() {
         return Ok(StoredRecords::new());
     }
+
     let mut writes = Vec::new();
     let mut counts = [0; Folder::ALL.len()];
     for (folder, count) in Folder::ALL.into_iter().zip(&mut counts) {
@@ -52,9 +53,11 @@ pub(crate) fn registrations(data_dir: &Path, records: &mut Records) -> Result<St
     if writes.is_empty() {
         return Ok(StoredRecords::new());
     }
+
     records.write(writes.iter()).map_err(TakeoverError::Write)?;
     let [services, checks, _states] = counts;
     tracing::info!(services, checks, "took over Consul's registrations in {}", data_dir.display());
+
     let stored = |write| match write {
         Write::Put { key, content } => Some((key.name(), content)),
         Write::Remove(_) => None,

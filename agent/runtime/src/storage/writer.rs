@@ -99,6 +99,7 @@ impl LocalWriter {
         let Some((dir, mut records)) = store else { return Ok(Self(None)) };
         let queue = Arc::new(Queue::default());
         let thread_queue = Arc::clone(&queue);
+
         let thread = std::thread::Builder::new().name("files".to_owned()).spawn(move || {
             let mut peers_file = Writer::default();
             let mut unwritten = BTreeMap::new();
@@ -115,16 +116,19 @@ impl LocalWriter {
                     Some(_) if is_known_to_fail => {}
                     Some(cause) => throttled!(warn, "registrations and the status of checks are not written: {cause}"),
                 }
+
                 for ticket in tickets {
                     let failed = failed.clone();
                     let _ = handle.mailbox.push(Lane::Disk, Event::Persisted { ticket, failed });
                 }
+
                 let now = clock::now();
                 if now >= retry_at {
                     retry_at = now + now.until_tick(RETRY_INTERVAL);
                     let unwritten_file = deferred::retry(&dir).err().map(|error| error.to_string());
                     handle.write_failure.store(unwritten_file.or(failed).map(Arc::new));
                 }
+
                 let has_forgotten = lock(&handle.has_forgotten_peers);
                 if *has_forgotten {
                     peers_file = Writer::default();
@@ -137,6 +141,7 @@ impl LocalWriter {
                     tracing::warn!("other datacenters are not remembered in {}: {error}", dir.display());
                 }
             }
+
             // An operator may have made room just before this stop.
             if !unwritten.is_empty()
                 && let Err(cause) = records.write(unwritten.values())
@@ -144,6 +149,7 @@ impl LocalWriter {
                 tracing::warn!("the next start will undo the last deregistrations, maintenance and statuses: {cause}");
             }
         })?;
+
         *lock(&queue.thread) = Some(thread);
         Ok(Self(Some(queue)))
     }

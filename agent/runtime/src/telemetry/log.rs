@@ -90,6 +90,7 @@ fn start_on(stream: BoxMakeWriter, config: &LogConfig) -> Result<LogHandle, LogE
     if json {
         console::use_json();
     }
+
     let writer = match &config.file {
         None => stream,
         Some(path) => {
@@ -98,19 +99,23 @@ fn start_on(stream: BoxMakeWriter, config: &LogConfig) -> Result<LogHandle, LogE
             BoxMakeWriter::new(stream.and(Mutex::new(file)))
         }
     };
+
     let (monitor_filter, handle) = reload::Layer::new(Targets::new());
     let monitor = Monitor::new(Box::new(move |level| {
         // Fails only when there is no subscriber.
         let _ = handle.reload(level.map_or_else(Targets::new, targets));
     }));
+
     let lines = tracing_subscriber::fmt::layer().log_internal_errors(false);
     let lines = lines.event_format(LineFormat { json }).with_writer(writer);
     let monitor_layer = MonitorLayer(Arc::clone(&monitor));
     let (output_filter, output_handle) = reload::Layer::new(targets(level));
+
     let syslog = config.syslog.map(|syslog| syslog::Sender::new(Path::new(syslog::SOCKET), syslog)).transpose();
     let syslog = syslog.map_err(LogError::Syslog)?;
     let syslog_error = syslog.as_ref().and_then(|syslog| syslog.test().err());
     let (syslog_filter, syslog_handle) = reload::Layer::new(targets(level));
+
     let _ = tracing_subscriber::registry()
         .with(lines.with_filter(output_filter))
         .with(monitor_layer.with_filter(monitor_filter))
@@ -119,6 +124,7 @@ fn start_on(stream: BoxMakeWriter, config: &LogConfig) -> Result<LogHandle, LogE
     if let Some(error) = syslog_error {
         tracing::warn!("enable_syslog: nothing listens at {} yet: {error}; start syslog", syslog::SOCKET);
     }
+
     let set_level = Box::new(move |level| {
         let _ = output_handle.reload(targets(level));
         let _ = syslog_handle.reload(targets(level));

@@ -406,6 +406,7 @@ impl Meter {
             let of = |member: &&lictor_gossip::Member| member.tags.get("role").is_some_and(|known| known == role);
             local.members.iter().filter(|member| member.status == MemberStatus::Alive).filter(of).count()
         };
+
         let mut gauges = vec![
             Row::new("version", 1.0).with("version", CONSUL_LEVEL).with("pre_release", ""),
             Row::new("memberlist.health.score", f64::from(self.counts().health_score)),
@@ -418,11 +419,13 @@ impl Meter {
         if let Some(state) = self.state.get() {
             gauges.extend(peer_gauges(state, *now));
         }
+
         let active = self.conditions(*now);
         gauges.push(Row::new("lictor.conditions.active", active.len() as f64));
         gauges.extend(
             active.iter().map(|condition| Row::new(CONDITION_GAUGE, 1.0).with("condition", condition.kind.name())),
         );
+
         let busiest = self.clients.busiest().into_iter();
         gauges.extend(busiest.map(|(client, queries)| {
             Row::new("lictor.dns.clients", queries as f64).with("client", client.to_string())
@@ -432,18 +435,21 @@ impl Meter {
         let expires_in = self.tls.get().and_then(|tls| tls.authority_expires_in());
         gauges.extend(expires_in.map(|seconds| Row::new("lictor.tls.ca.expiry", seconds as f64)));
         gauges.extend(self.tls.get().map(|tls| Row::new("lictor.tls.expiring", tls.count_expiring() as f64)));
+
         let backup_age = lock(&self.backup_ms).map(|saved_ms| clock::unix_ms().saturating_sub(saved_ms) / 1000);
         gauges.extend(backup_age.map(|seconds| Row::new("lictor.backup.age", seconds as f64)));
         if let Some(memory) = machine::own_memory() {
             gauges.push(Row::new("runtime.alloc_bytes", memory.heap as f64));
             gauges.push(Row::new("runtime.sys_bytes", memory.resident as f64));
         }
+
         if facts.config.server && view.leading {
             let HealthSummary { healthy, failure_tolerance } = HealthSummary::of(&view.servers);
             gauges.push(Row::new("autopilot.healthy", f64::from(u8::from(healthy))));
             gauges.push(Row::new("autopilot.failure_tolerance", failure_tolerance as f64));
             gauges.extend(self.cluster.counts(context, &active).into_iter().map(datacenter));
         }
+
         if facts.config.server {
             let usage = Usage::from(&view.store);
             let of_mesh = usage.connect_service_instances.by_kind().into_iter();
@@ -454,6 +460,7 @@ impl Meter {
             );
             let billable = usage.billable_service_instances as f64;
             gauges.push(datacenter(Row::new("state.billable_service_instances", billable)));
+
             let sizes = view.store.sizes();
             gauges.extend([
                 Row::new("server.isLeader", f64::from(u8::from(view.leading))),
@@ -503,6 +510,7 @@ fn rows(begun_ms: u64, window: &[Sample], counts: Counts) -> Report {
             Row::new("api.http", *sample).with("method", route.method.as_str()).with("path", path(route))
         })
         .collect();
+
     let Counts {
         joined,
         left,
@@ -527,10 +535,12 @@ fn rows(begun_ms: u64, window: &[Sample], counts: Counts) -> Report {
     ]
     .map(|(name, count)| Row::new(name, Sample::ones(count)))
     .into();
+
     for (template, name) in QUERIES {
         let requests = ROUTES.iter().zip(routes).filter(|(route, _)| route.pattern.template() == template);
         counters.push(Row::new(name, Sample::ones(requests.map(|(_, sample)| sample.count).sum())));
     }
+
     for ((_, kind, name), sample) in METRICS.iter().zip(events) {
         let rows = if *kind == Kind::Timer { &mut samples } else { &mut counters };
         rows.push(Row::new(name, *sample));
@@ -541,6 +551,7 @@ fn rows(begun_ms: u64, window: &[Sample], counts: Counts) -> Report {
             rows.push(Row::new(name, *sample).with("class", class.name()));
         }
     }
+
     Report { begun_ms, counters, samples, ..Report::default() }
 }
 

@@ -196,16 +196,19 @@ impl TlsMaterial {
     pub(super) fn contexts(&self) -> Result<TlsContexts, TlsError> {
         let server_name = self.config.server_name.clone().and_then(|name| ServerName::try_from(name).ok());
         let https_clients = client_verifier(&self.config.https, &self.https.authorities, false)?;
+
         // An agent without a certificate completes the handshake, so that it can enrol or gets a clear refusal.
         let extended = client_verifier(&self.config.rpc, self.rpc.authorities.iter().chain(&self.roots), true)?;
         let rpc_clients = extended.map(|extended| -> ClientVerifier {
             let configured = Arc::new(ClientTrust { store: TrustStore::new(&self.rpc.authorities), optional: true });
             Arc::new(ClusterTrust { configured, extended })
         });
+
         let grpc_clients = match &self.grpc {
             Some((port_config, files)) => client_verifier(port_config, &files.authorities, false)?,
             None => None,
         };
+
         Ok(TlsContexts {
             grpc: self.grpc(grpc_clients.clone())?,
             grpc_clients,
@@ -252,6 +255,7 @@ impl TlsMaterial {
         if !port_config.has_authorities() && !self.config.auto_encrypt.take {
             return Ok(None);
         }
+
         let provider = Arc::new(provider(port_config));
         let client = |verified| {
             let verifier = Arc::new(match (verified, verify_name) {
@@ -263,6 +267,7 @@ impl TlsMaterial {
             let builder = builder.with_protocol_versions(&versions(port_config)).map_err(unusable(port_config))?;
             Ok(builder.dangerous().with_custom_certificate_verifier(verifier))
         };
+
         let for_enrolment = TlsConnector::from(Arc::new(client(true)?.with_no_client_auth()));
         let with_certificate = TlsConnector::from(Arc::new(match self.as_client().1 {
             Some(own) => client(required)?.with_client_cert_resolver(own),

@@ -286,11 +286,13 @@ impl Tls {
         if !is_tls {
             return Some((Box::new(stream), Session::new(Port::Rpc, contexts, None)));
         }
+
         let peer = stream.peer_addr().ok()?;
         let Some(acceptor) = contexts.rpc.clone() else {
             throttled!(warn, "{peer} speaks TLS, and this server has no certificate: set tls.internal_rpc.cert_file");
             return None;
         };
+
         let accepted = accept_handshake(&acceptor, stream, limit).await;
         let stream = accepted
             .inspect_err(|error| match tls_error(error) {
@@ -300,6 +302,7 @@ impl Tls {
                 _ => throttled!(warn, "no TLS with the agent at {peer}: {}", explain(error)),
             })
             .ok()?;
+
         let session = Session::new(Port::Rpc, contexts, Some(stream.get_ref().1));
         // A resumed handshake does not verify the certificate again.
         (!session.remaining().is_zero()).then_some((Box::new(stream), session))
@@ -358,6 +361,7 @@ impl Tls {
         let Some(connectors) = &contexts.connectors else {
             return if for_enrolment { Err(ConnectError::NoAuthority { to }) } else { Ok(Box::new(stream)) };
         };
+
         let connector = if for_enrolment { &connectors.for_enrolment } else { &connectors.with_certificate };
         let name = name.unwrap_or_else(|| ServerName::from(to.ip()));
         let handshake = tokio::time::timeout(timeout, connector.connect(name, stream)).await;
@@ -365,6 +369,7 @@ impl Tls {
             Ok(stream) => return Ok(Box::new(stream)),
             Err(cause) => cause,
         };
+
         if connectors.required && cause.kind() != io::ErrorKind::InvalidData {
             // The connection was closed. A server without TLS does that too, but unlike one that has stopped, it still listens.
             dial().await.map_err(ConnectError::Unreachable)?;

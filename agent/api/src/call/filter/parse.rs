@@ -258,12 +258,14 @@ impl Parser {
     fn comparison(&mut self) -> Result<Expr, SyntaxError> {
         let start = self.at;
         let left = self.operand()?;
+
         if self.eat_punctuation("==") {
             return self.finish_comparison(start, left, Operator::Equal, false);
         }
         if self.eat_punctuation("!=") {
             return self.finish_comparison(start, left, Operator::Equal, true);
         }
+
         if self.eat_keyword("is") {
             let negated = self.eat_keyword("not");
             if !self.eat_keyword("empty") {
@@ -272,6 +274,7 @@ impl Parser {
             let path = self.path(start, left)?;
             return Ok(Expr::Match { path, operator: Operator::Empty, negated, value: String::new() });
         }
+
         let negated = self.eat_keyword("not");
         if self.eat_keyword("contains") {
             return self.finish_comparison(start, left, Operator::Contains, negated);
@@ -311,6 +314,7 @@ impl Parser {
             _ => return Err(self.error("expected a selector or a value")),
         };
         self.at += 1;
+
         let Operand::Selector(mut path, mut written) = first else { return Ok(first) };
         loop {
             if self.eat_punctuation(".") {

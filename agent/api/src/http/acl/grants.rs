@@ -151,6 +151,7 @@ fn template(object: &Object<'_>, grantee: Grantee) -> Result<TemplatedPolicy, Re
             Grantee::Role => format!("templated policy with an invalid templated name: {name} for this role"),
         }));
     };
+
     let variables = object.object("TemplateVariables").map_err(field_error(grantee.kind()))?;
     let invalid = |why: String| {
         invalid_request(match grantee {

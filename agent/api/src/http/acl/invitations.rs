@@ -77,6 +77,7 @@ impl InvitationDefinition {
             (true, false) => return Err(DefinitionError::Node(node)),
             _ => return Err(DefinitionError::Invitee),
         };
+
         services.sort();
         services.dedup();
         if services.len() > SERVICES_MAX {
@@ -88,6 +89,7 @@ impl InvitationDefinition {
         if services.iter().any(|service| service == SERVERS_SERVICE) {
             return Err(DefinitionError::Reserved);
         }
+
         let expires_ms = match parse_duration(&ttl) {
             _ if ttl.is_empty() => None,
             Ok(span) if !span.is_zero() && span <= TTL_MAX => Some(now_ms + span.as_millis() as u64),

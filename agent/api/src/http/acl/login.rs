@@ -63,6 +63,7 @@ fn apply_binding_rules(acl: &Acl, method: &str, identity: &Identity, datacenter:
     for rule in acl.bindings().filter(|rule| rule.method == method && selector_matches(rule, identity)) {
         let text = rule.variable.as_ref().filter(|_| rule.kind == "templated-policy").unwrap_or(&rule.name);
         let Ok(name) = interpolate_identity(text, identity, "") else { continue };
+
         match rule.kind.as_str() {
             "policy" => push_unique(&mut grants.policies, acl.policy_named(&name).map(|policy| policy.id)),
             "role" => push_unique(&mut grants.roles, acl.role_named(&name).map(|role| role.id)),

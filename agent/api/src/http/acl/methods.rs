@@ -40,9 +40,11 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan
     if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
+
     let value = parse_definition::<AuthMethodDefinition>(call, METHOD)?;
     let object = Object::of(&value).map_err(field_error(METHOD))?;
     let string = |name| object.string(name).map_err(field_error(METHOD));
+
     let given = string("Name")?;
     if !name.is_empty() && !given.is_empty() && given != name {
         return Err(Reply::text(400, "AuthMethod Name in URL and payload do not match"));
@@ -55,6 +57,7 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan
     if !is_valid_name(&name, NAME_MAX) {
         return Err(invalid("invalid Name. Only alphanumeric characters, '-' and '_' are allowed".to_owned()));
     }
+
     let kind = match (string("Type")?, context.view.store.acl().method(&name)) {
         (kind, None) => kind,
         (kind, Some(old)) if kind.is_empty() || kind == old.kind => old.kind.clone(),
@@ -66,6 +69,7 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan
     if let Err(bad @ AuthMethodError::Type) = &validator {
         return Err(invalid(bad.to_string()));
     }
+
     let locality = string("TokenLocality")?;
     if !matches!(locality.as_str(), "" | "local" | "global") {
         return Err(invalid("TokenLocality should be one of 'local' or 'global'".to_owned()));
@@ -76,6 +80,7 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan
         let min = format_duration(TOKEN_TTL_MIN);
         return Err(invalid_request(format!("MaxTokenTTL {ttl} cannot be less than {min}")));
     }
+
     let config = config.to_string();
     let source = match validator.map_err(|bad| invalid(bad.to_string()))? {
         Validator::Jwt(trust) => trust.source().cloned(),
@@ -87,6 +92,7 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan
             None
         }
     };
+
     let display_name = string("DisplayName")?;
     let description = string("Description")?;
     let method =
@@ -125,6 +131,7 @@ pub(crate) fn put_rule(context: &Context<'_>, call: &Call, text: &str) -> Result
     if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
+
     let value = parse_definition::<BindingRuleDefinition>(call, RULE)?;
     let object = Object::of(&value).map_err(field_error(RULE))?;
     let string = |name| object.string(name).map_err(field_error(RULE));
@@ -132,6 +139,7 @@ pub(crate) fn put_rule(context: &Context<'_>, call: &Call, text: &str) -> Result
     if !given.is_empty() && given != text {
         return Err(Reply::text(400, "BindingRule ID in URL and payload do not match"));
     }
+
     let acl = context.view.store.acl();
     let old = if text.is_empty() {
         None
@@ -139,6 +147,7 @@ pub(crate) fn put_rule(context: &Context<'_>, call: &Call, text: &str) -> Result
         let id = parse_id(text).ok_or_else(|| invalid_request("Binding Rule ID invalid UUID"))?;
         Some(acl.binding(id).ok_or_else(|| invalid_request(format!("cannot find binding rule {text}")))?)
     };
+
     let named = string("AuthMethod")?;
     let method = match old {
         Some(old) if named.is_empty() => old.method.clone(),
@@ -147,6 +156,7 @@ pub(crate) fn put_rule(context: &Context<'_>, call: &Call, text: &str) -> Result
         }
         _ => named,
     };
+
     let vars = object.object("BindVars").map_err(field_error(RULE))?;
     let rule = BindingRule {
         id: old.map(|old| old.id).unwrap_or_default(),
@@ -159,6 +169,7 @@ pub(crate) fn put_rule(context: &Context<'_>, call: &Call, text: &str) -> Result
         ..BindingRule::default()
     };
     validate_rule(context, &rule)?;
+
     let row = AclRow::Binding(Arc::new(rule));
     let command = if old.is_some() { AclCommand::Update(row) } else { AclCommand::Create(row) };
     Ok(Plan::Write(Command::Acl(command), WriteAnswer::Acl(Shown::Plain)))
@@ -179,11 +190,13 @@ fn validate_rule(context: &Context<'_>, rule: &BindingRule) -> Result<(), Reply>
     let method = context.view.store.acl().method(&rule.method);
     let method =
         method.ok_or_else(|| invalid_request(format!("cannot find auth method with name {:?}", rule.method)))?;
+
     let blank = Validator::of(method).map_err(|bad| invalid(&bad.to_string()))?.blank();
     if !rule.selector.is_empty() {
         Filter::compile(&rule.selector, fields(&blank))
             .map_err(|bad| invalid_request(format!("invalid Binding Rule: Selector is invalid: {}", bad.cause())))?;
     }
+
     if rule.kind.is_empty() {
         return Err(invalid("no BindType is set"));
     }

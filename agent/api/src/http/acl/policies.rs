@@ -45,6 +45,7 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan
     if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
+
     let value = parse_definition::<PolicyDefinition>(call, KIND)?;
     let object = Object::of(&value).map_err(field_error(KIND))?;
     let string = |name| object.string(name).map_err(field_error(KIND));
@@ -55,6 +56,7 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan
     if !given.is_empty() && given != text {
         return Err(Reply::text(400, "Policy ID in URL and payload do not match"));
     }
+
     let name = string("Name")?;
     let rules_text = string("Rules")?;
     let mut policy = AclPolicy {
@@ -65,6 +67,7 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan
         datacenters: object.strings("Datacenters").map_err(field_error(KIND))?,
         ..AclPolicy::default()
     };
+
     let acl = context.view.store.acl();
     let old = if text.is_empty() {
         None
@@ -72,6 +75,7 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan
         policy.id = parse_id(text).ok_or_else(|| invalid_request("Policy ID invalid UUID"))?;
         Some(acl.policy(policy.id).ok_or_else(|| invalid_request(format!("cannot find policy {text}")))?)
     };
+
     check_name(&policy.name, old)?;
     if let Some(old) = old.filter(|old| AclPolicy::is_built_in(old.id))
         && (old.text != policy.text || old.datacenters != policy.datacenters)
@@ -79,11 +83,13 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan
         let what = if old.datacenters == policy.datacenters { "Rules for the builtin" } else { "Datacenters of the" };
         return Err(invalid_request(format!("Changing the {what} {} policy is not permitted", old.name)));
     }
+
     let Rules { rules, ignored } = Rules::parse(&policy.text).map_err(|bad| invalid_request(bad.to_string()))?;
     for ignored in ignored {
         tracing::warn!("policy {:?}: {ignored}", policy.name);
     }
     policy.rules = rules;
+
     let row = AclRow::Policy(Arc::new(policy));
     let command = if old.is_some() { AclCommand::Update(row) } else { AclCommand::Create(row) };
     Ok(Plan::Write(Command::Acl(command), WriteAnswer::Acl(Shown::Plain)))

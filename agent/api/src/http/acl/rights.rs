@@ -58,11 +58,13 @@ pub(in crate::http) struct Reason {
 /// Why the client's token, or another one, allows something or does not.
 pub(crate) fn why(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
+
     let text = |name| call.params.get(name).unwrap_or_default();
     let (of, wanted) = parse_permission(text("resource"), text("access"))?;
     let name = if of.has_names() { text("segment") } else { "" };
     let keeps_access = wanted != Access::List || context.facts.config.acl.list_keys;
     let wanted = if keeps_access { wanted } else { Access::Read };
+
     let accessor = match (text("accessor"), &context.speaker.who) {
         ("", Principal::Token(own)) => *own,
         ("", _) => Token::ANONYMOUS,
@@ -71,10 +73,12 @@ pub(crate) fn why(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, R
             parse_id(other).ok_or_else(|| super::invalid_id_error("token"))?
         }
     };
+
     let acl = context.view.store.acl();
     let config = &context.facts.config;
     let token = acl.token(accessor).filter(|token| !token.has_expired(context.unix_ms));
     let token = token.ok_or_else(|| Reply::text(403, UNKNOWN_TOKEN))?;
+
     let rights = acl.rights(&token.grants, &config.datacenter, config.acl.open);
     let rule = rights.decisive(of, name);
     let has = |policy: &AclPolicy| rule.as_ref().is_some_and(|rule| policy.rules.contains(rule));

@@ -41,6 +41,7 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan
     if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
+
     let value = parse_definition::<RoleDefinition>(call, KIND)?;
     let object = Object::of(&value).map_err(field_error(KIND))?;
     let string = |name| object.string(name).map_err(field_error(KIND));
@@ -48,6 +49,7 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan
     if !given.is_empty() && given != text {
         return Err(Reply::text(400, "Role ID in URL and payload do not match"));
     }
+
     let acl = context.view.store.acl();
     let role_id = if text.is_empty() {
         None
@@ -55,6 +57,7 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan
         let id = parse_id(text).ok_or_else(|| invalid_request("Role ID invalid UUID"))?;
         Some(acl.role(id).ok_or_else(|| invalid_request(format!("cannot find role {text}")))?.id)
     };
+
     let name = string("Name")?;
     if name.is_empty() {
         return Err(invalid_request("Invalid Role: no Name is set"));
@@ -63,6 +66,7 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan
         let why = "invalid Name. Only alphanumeric characters, '-' and '_' are allowed";
         return Err(invalid_request(format!("Invalid Role: {why}")));
     }
+
     let grants = grants::read(acl, &object, Grantee::Role)?;
     let id = role_id.unwrap_or_default();
     let description = string("Description")?;

@@ -59,16 +59,19 @@ fn expanded(context: &Context<'_>, call: &Call, accessor: Uuid) -> Result<Plan, 
     if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
+
     let found = Query::Acl(AclQuery::Token { accessor, now_ms: context.unix_ms });
     let (_, found) = found.run(&context.view.store, &context.speaker.may);
     let lictor_catalog::Rows::Acl(found) = found else { return Err(unknown_token()) };
     let token = found.first().ok_or_else(unknown_token)?;
     let row = token.row.token().ok_or_else(unknown_token)?;
+
     let acl = context.view.store.acl();
     let config = &context.facts.config.acl;
     let roles = row.grants.roles.iter().filter_map(|id| acl.role(*id));
     let roles: Vec<Linked> = roles.map(|role| Linked::of(acl, AclRow::Role(Arc::clone(role)))).collect();
     let policies = acl.expanded(&row.grants, &context.facts.config.datacenter);
+
     let down_policy = match config.down {
         DownPolicy::ExtendCache => "extend-cache",
         DownPolicy::Deny => "deny",
@@ -121,6 +124,7 @@ fn new_token(context: &Context<'_>, acl: &Acl, object: &Object<'_>) -> Result<Ac
     if !string("AuthMethod")?.is_empty() {
         return Err(invalid_request("AuthMethod field is disallowed outside of login"));
     }
+
     let local = object.boolean("Local").map_err(field_error(KIND))?;
     let token = Token {
         accessor: accessor.unwrap_or_default(),
@@ -179,6 +183,7 @@ fn expiry(object: &Object<'_>, now_ms: u64) -> Result<Option<u64>, Reply> {
     {
         return Err(invalid_request(format!("Token Expiration TTL '-{}' should be > 0", format_duration(span))));
     }
+
     let ttl = object.duration("ExpirationTTL").map_err(field_error(KIND))?.filter(|ttl| !ttl.is_zero());
     let expires_at_ms = match (ttl, time.as_str()) {
         (None, "") => return Ok(None),
@@ -186,6 +191,7 @@ fn expiry(object: &Object<'_>, now_ms: u64) -> Result<Option<u64>, Reply> {
         (Some(_), _) => return Err(invalid_request("Token Expiration TTL and Expiration Time cannot both be set")),
         (None, time) => parse_expiration(time)?,
     };
+
     if expires_at_ms < now_ms {
         return Err(invalid_request("ExpirationTime cannot be before CreateTime"));
     }
@@ -218,8 +224,10 @@ fn updated_token(context: &Context<'_>, acl: &Acl, object: &Object<'_>, text: &s
     if !given.is_empty() && !given.eq_ignore_ascii_case(text) {
         return Err(Reply::text(400, "Token Accessor ID in URL and payload do not match"));
     }
+
     let old = acl.token(accessor).filter(|token| !token.has_expired(context.unix_ms));
     let old = old.ok_or_else(|| invalid_request(format!("Cannot find token {text:?}")))?;
+
     let secret = string("SecretID")?;
     // Earlier releases stored a secret in lower case, whatever its client wrote.
     if !secret.is_empty() && digest(&secret) != old.digest && digest(&secret.to_lowercase()) != old.digest {
@@ -235,6 +243,7 @@ fn updated_token(context: &Context<'_>, acl: &Acl, object: &Object<'_>, text: &s
     if ttl.is_some() || given_ms.map(|ms| ms / 1000) != old.expires_ms.map(|ms| ms / 1000) {
         return Err(invalid_request(format!("Cannot change expiration time of {text}")));
     }
+
     let grants = grants::read(acl, object, Grantee::Token { local: old.local })?;
     Ok(Token { description: string("Description")?, grants, ..(**old).clone() })
 }
@@ -244,14 +253,17 @@ pub(crate) fn clone(context: &Context<'_>, call: &Call, text: &str) -> Result<Pl
     if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
+
     let value = parse_definition::<TokenDefinition>(call, KIND)?;
     let object = Object::of(&value).map_err(field_error(KIND))?;
     let description = object.string("Description").map_err(field_error(KIND))?;
+
     let found = parse_id(text).and_then(|accessor| context.view.store.acl().token(accessor));
     let old = found.filter(|token| !token.has_expired(context.unix_ms)).ok_or_else(unknown_token)?;
     if !old.method.is_empty() {
         return Err(invalid_request("Cannot clone a token created from an auth method"));
     }
+
     let token = Token {
         accessor: Uuid::nil(),
         secret: Secret::default(),
@@ -281,6 +293,7 @@ pub(crate) fn bootstrap(context: &Context<'_>, call: &Call, _: &str) -> Result<P
     if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
+
     let prefix = "Request decoding failed";
     let value =
         if call.body.is_empty() { Value::Null } else { super::parse_with_prefix::<BootstrapRequest>(call, prefix)? };
@@ -295,6 +308,7 @@ pub(crate) fn bootstrap(context: &Context<'_>, call: &Call, _: &str) -> Result<P
             "uuid string is wrong length"
         }));
     }
+
     let token = Token {
         secret: Secret::from(secret),
         description: "Bootstrap Token (Global Management)".to_owned(),

@@ -29,9 +29,11 @@ pub(super) fn stats(context: &Context<'_>, wan: &WanStatus) -> Stats {
     let Context { view, local, facts, .. } = context;
     let mut lan = pool(&local.members, facts.config.encrypt.is_some());
     lan.insert("health_score", local.health_score.to_string());
+
     let (ttls, others): (Vec<_>, Vec<_>) = local.checks.values().partition(|check| check.kind == "ttl");
     let ttls = ttls.len();
     let monitors = others.iter().filter(|check| !check.id.is_maintenance()).count();
+
     let mut stats = Stats::from([
         (
             "agent",
@@ -56,6 +58,7 @@ pub(super) fn stats(context: &Context<'_>, wan: &WanStatus) -> Stats {
     if !wan.view.members.is_empty() {
         stats.insert("serf_wan", pool(&wan.view.members, facts.config.encrypt.is_some()));
     }
+
     let mut consul = section([("server", facts.config.server.to_string())]);
     if facts.config.server {
         let leader = view.leader.as_ref().map(|leader| leader.rpc.to_string()).unwrap_or_default();
@@ -84,11 +87,13 @@ fn raft(context: &Context<'_>) -> BTreeMap<&'static str, String> {
         (false, Some(_)) => format_duration(context.now.since(view.heard)),
         (false, None) => "never".to_owned(),
     };
+
     let voters = view.servers.iter().filter(|server| server.voter).count();
     // Committed entries are applied at once, so both have the same index.
     let applied = view.applied.0.to_string();
     let last = view.last_index(context.facts.node_id);
     let peers = view.servers.iter().filter(|server| server.voter && server.id != context.facts.node_id).count();
+
     section([
         ("applied_index", applied.clone()),
         ("caught_up", view.caught_up.to_string()),

@@ -216,12 +216,14 @@ pub fn warnings(entry: &ConfigEntry) -> Vec<String> {
             if denies { "denies the traffic that it applies to" } else { "has no effect" }
         )
     };
+
     if matches!(
         entry.kind(),
         ApiGateway | ExportedServices | FileSystemCertificate | HttpRoute | InlineCertificate | JwtProvider | TcpRoute
     ) {
         return vec![warning(entry.kind().as_str(), false)];
     }
+
     let mut warnings: Vec<_> = unsupported_extensions(entry).map(|(name, denies)| warning(name, denies)).collect();
     let mut visit = |key: &str, value: &Value| {
         warnings.push(match (key, value.as_str()) {
@@ -247,10 +249,12 @@ pub fn warnings(entry: &ConfigEntry) -> Vec<String> {
             _ => return,
         });
     };
+
     let fields = json!(entry);
     walk(&fields, &mut visit);
     // The first walk skips `Config`, in which some keys have a meaning.
     walk(&fields["Config"], &mut visit);
+
     warnings.extend(entry.ignored_settings());
     warnings.sort_unstable();
     warnings.dedup();

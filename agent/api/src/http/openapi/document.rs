@@ -62,11 +62,13 @@ fn operation(route: &Route, schemas: &mut Schemas) -> Value {
     let id = route.pattern.id().and_then(param::id).map(|param| param.to_openapi("path"));
     let pretty = answers.iter().any(|content| matches!(content, Content::Json(_))).then_some(&param::PRETTY);
     let query = params.iter().copied().flatten().chain(pretty).map(|param: &Param| param.to_openapi("query"));
+
     let mut responses = Map::from_iter([("200".to_owned(), response("Success.", answers, &mut schemas.written))]);
     for Other { status, text, answers } in others {
         responses.insert(status.to_string(), response(text, answers, &mut schemas.written));
     }
     responses.insert("default".to_owned(), json!({"$ref": "#/components/responses/Error"}));
+
     let mut operation = json!({
         "operationId": operation_id(route),
         "tags": [tag(route)],

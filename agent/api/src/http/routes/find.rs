@@ -173,6 +173,7 @@ fn clean(path: &str) -> Cow<'_, str> {
     if is_clean && !path.starts_with("//") {
         return Cow::Borrowed(path);
     }
+
     let mut remaining: Vec<&str> = Vec::new();
     for segment in path.split('/') {
         match segment {
@@ -183,6 +184,7 @@ fn clean(path: &str) -> Cow<'_, str> {
             segment => remaining.push(segment),
         }
     }
+
     // As in Go, only a slash at the very end stays.
     let end = if path.ends_with('/') && !remaining.is_empty() { "/" } else { "" };
     Cow::Owned(format!("/{}{end}", remaining.join("/")))

@@ -150,6 +150,7 @@ impl Feed {
         if covered_services.is_some() && state.snapshot.is_err() {
             return Err(MalformedResponseError);
         }
+
         let changed: Vec<(&String, &&RawValue)> = rows
             .iter()
             .filter(|(key, row)| state.rows.get(*key).is_none_or(|previous| previous.known != fingerprint(row)))
@@ -161,6 +162,7 @@ impl Feed {
             .filter(|(key, row)| row.known != ClientState::Deleted && !rows.contains_key(*key))
             .map(|(key, _)| key)
             .collect();
+
         let different = changed.len() + deleted.len();
         let has_many_changes =
             covered_services.is_none() && different > CHANGES_MAX && different * 2 > rows.len() + deleted.len();
@@ -179,6 +181,7 @@ impl Feed {
             self.deleted.retain(|(_, of, _)| *of != watch);
             return Ok(out);
         }
+
         let deleted: Vec<String> = deleted.into_iter().cloned().collect();
         for key in deleted {
             self.last += 1;
@@ -188,6 +191,7 @@ impl Feed {
             state.rows.insert(key.clone(), Row { known: ClientState::Deleted, number: self.last, service: None });
             self.deleted.push_back((self.last, watch, key));
         }
+
         for (key, row) in changed {
             self.last += 1;
             let position = Position { stream: self.stream, number: self.last };
@@ -195,6 +199,7 @@ impl Feed {
             write_event(&mut out, position, "set", &state.watch.name, &fields);
             state.rows.insert(key.clone(), sent(row, self.last));
         }
+
         self.trim_deletions();
         Ok(out)
     }
@@ -264,11 +269,13 @@ fn key(shape: Shape, row: &str) -> Option<String> {
         #[serde(borrow)]
         service: KeyFields<'a>,
     }
+
     let on_node = |node: &str, id: &str| format!("{}/{id}", node.replace('%', "%25").replace('/', "%2F"));
     if shape == Shape::Health {
         let Health { node, service } = serde_json::from_str(row).ok()?;
         return Some(on_node(&node.node?, &service.id?));
     }
+
     let KeyFields { node, id, check_id, key, name } = serde_json::from_str(row).ok()?;
     match shape {
         Shape::Keys => key.map(Cow::into_owned),

@@ -117,6 +117,7 @@ pub(super) fn stream(context: &Context<'_>, call: &Call, plan: Planner) -> Resul
             other => return Err(Reply::text(400, unknown_parameter(other))),
         }
     }
+
     if requested.is_empty() {
         return Err(Reply::text(400, "Nothing to watch: name something, as in /v1/watch?service=web&kv=app/"));
     }
@@ -126,6 +127,7 @@ pub(super) fn stream(context: &Context<'_>, call: &Call, plan: Planner) -> Resul
             format!("{} watches are too many for one stream: at most {WATCHES_MAX}", requested.len()),
         ));
     }
+
     let common = Call { method: Method::Get, params: options, body: bytes::Bytes::new(), gzip: false, ..call.clone() };
     let max_watches = OPTIONS_MAX / common.head_size().max(1);
     if requested.len() > max_watches {
@@ -133,6 +135,7 @@ pub(super) fn stream(context: &Context<'_>, call: &Call, plan: Planner) -> Resul
             format!("With options this long a stream takes {max_watches} watches: shorten them, or use more streams");
         return Err(Reply::text(400, text));
     }
+
     let mut seen = BTreeSet::new();
     let mut watches = Vec::with_capacity(requested.len());
     for (kind, value) in requested {
@@ -141,6 +144,7 @@ pub(super) fn stream(context: &Context<'_>, call: &Call, plan: Planner) -> Resul
         }
         watches.push(watch(context, &common, kind, value, plan)?);
     }
+
     // The header comes last. It is newer than the parameter, which a browser repeats in the URL.
     let last = call.params.all("last-event-id").last().filter(|id| !id.is_empty()).map(Position::parse);
     Ok(Plan::Stream(Source::Watch(Box::new(Subscription { watches, last }))))
@@ -167,11 +171,13 @@ fn watch(context: &Context<'_>, common: &Call, kind: &str, value: &str, plan: Pl
         "state" => ("/v1/status/servers", Shape::State),
         _ => ("/v1/catalog/services", Shape::Names),
     };
+
     let is_list = LISTS.contains(&kind);
     if is_list && !value.is_empty() {
         return Err(Reply::text(400, format!("{kind} takes no value; to watch one service, say service={value}")));
     }
     let name = if is_list { kind.to_owned() } else { format!("{kind}={value}") };
+
     let mut params = common.params.clone();
     match kind {
         "kv" => params.push("recurse", ""),
@@ -184,6 +190,7 @@ fn watch(context: &Context<'_>, common: &Call, kind: &str, value: &str, plan: Pl
     }
     let path = format!("{endpoint}{}", utf8_percent_encode(value, NON_ALPHANUMERIC));
     let read = Call { path, params, ..common.clone() };
+
     // Another datacenter has the same handlers.
     let local = super::wan::is_federated(context).then(|| super::options::without_datacenter(&read));
     match plan(context, local.as_ref().unwrap_or(&read)) {

@@ -166,6 +166,7 @@ impl<'a> WireGrants<'a> {
             template_variables: template.takes_name().then_some(WireVariables { name }),
             datacenters,
         };
+
         Self {
             policies: links(&linked.policies),
             roles: links(&linked.roles),
@@ -250,12 +251,14 @@ impl<'a> WireToken<'a> {
             create_index,
             modify_index,
         } = token;
+
         let grants = WireGrants::of(grants, linked);
         let written = match &linked.row {
             AclRow::SpelledToken(_, spelling) => &**spelling,
             _ => &TokenSpelling::default(),
         };
         let prefer = |written: &str, usual| if written.is_empty() { usual } else { written.to_owned() };
+
         Self {
             id: None,
             accessor: prefer(&written.accessor, accessor.to_string()),

@@ -34,6 +34,7 @@ fn row(instance @ Instance { node, service, .. }: &Instance, datacenter: &str) -
     let of_service = service.tagged_addresses.iter().filter(|(name, _)| is_wan(name));
     let of_service: BTreeMap<_, _> =
         of_service.map(|(name, at)| (name, json!({"Address": at.address, "Port": at.port}))).collect();
+
     let mut row = json!({
         "Node": {"Address": node.address, "Datacenter": datacenter, "TaggedAddresses": of_node},
         "Service": {
@@ -41,6 +42,7 @@ fn row(instance @ Instance { node, service, .. }: &Instance, datacenter: &str) -
             "Weights": {"Passing": service.weights.passing, "Warning": service.weights.warning},
         },
     });
+
     if let Some(duration) = service.meta.get(SLOW_START) {
         row["Service"]["Meta"] = json!({SLOW_START: duration});
     }
@@ -86,6 +88,7 @@ pub(super) fn encode(instances: &[Instance], tags: &str, datacenter: &str) -> En
         .chunks_exact(TAG_SIZE)
         .filter_map(|tag| Some((u8::from_str_radix(str::from_utf8(&tag[..2]).ok()?, 16).ok()?, tag)));
     let known: BTreeMap<_, _> = known.collect();
+
     let mut buckets: BTreeMap<u8, (DefaultHasher, Vec<_>)> =
         known.keys().map(|number| (*number, Default::default())).collect();
     for instance @ Instance { node, service, .. } in instances {
@@ -95,6 +98,7 @@ pub(super) fn encode(instances: &[Instance], tags: &str, datacenter: &str) -> En
         hash_row(instance, hasher);
         members.push(instance);
     }
+
     let mut rows = Vec::new();
     for (number, (hasher, members)) in buckets {
         let tag = format!("{number:02x}{}", digest(&hasher));
@@ -103,6 +107,7 @@ pub(super) fn encode(instances: &[Instance], tags: &str, datacenter: &str) -> En
             rows.extend(members.into_iter().map(|instance| row(instance, datacenter).to_string()));
         }
     }
+
     let headers: &[_] =
         if are_all_critical(instances) { &[(PARTIAL, "true"), (ALL_CRITICAL, "true")] } else { &[(PARTIAL, "true")] };
     Encoded { headers, ..Encoded::json(format!("[{}]", rows.join(",")).into_bytes()) }

@@ -218,6 +218,7 @@ impl WireConfiguration {
             leaf: format_lifetime(leaf_life),
             root: format_lifetime(root_life)
         });
+
         let written = rotation.and_then(|rotation| serde_json::from_str(&rotation.config).ok());
         let mut config: Value = written.unwrap_or_else(|| lifetimes.clone());
         // Durations are always shown as text.
@@ -226,6 +227,7 @@ impl WireConfiguration {
                 value.clone_from(text);
             }
         }
+
         let provider = config.as_object_mut().and_then(|config| config.remove(PROVIDER_KEY));
         Self {
             provider: if provider.is_some() { VAULT } else { "consul" },

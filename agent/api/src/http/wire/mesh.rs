@@ -35,6 +35,7 @@ pub(super) fn encode(query: &Query, rows: &MeshRows, encoding: &Encoding, datace
         list + "]"
     };
     let query = if let Query::Mesh(query) = query { Some(query) } else { None };
+
     let body = match (rows, query) {
         (MeshRows::Entries(rows), Some(MeshQuery::Entry(kind, name))) => match rows.first() {
             Some(row) => entry(row),
@@ -68,6 +69,7 @@ pub(super) fn encode(query: &Query, rows: &MeshRows, encoding: &Encoding, datace
             return connect::encode_with(authority.as_deref(), rotation.as_deref(), intermediates, encoding);
         }
     };
+
     Encoded::json(go::to_vec(&Verbatim(&body), encoding.pretty, body.len()))
 }
 
@@ -114,11 +116,13 @@ pub(super) fn proxy(settings: &lictor_catalog::mesh::Proxy, form: ProxyForm) -> 
     fn items(list: Option<&mut Value>) -> impl Iterator<Item = &mut Value> {
         list.and_then(Value::as_array_mut).into_iter().flatten()
     }
+
     let fill = |object: &mut Value, key: &str, empty: Value| {
         if let Some(object) = object.as_object_mut() {
             object.entry(key).or_insert(empty);
         }
     };
+
     let mut shown = json!(settings);
     if form == ProxyForm::Agent {
         for path in items(shown.pointer_mut("/Expose/Paths")) {
@@ -126,6 +130,7 @@ pub(super) fn proxy(settings: &lictor_catalog::mesh::Proxy, form: ProxyForm) -> 
         }
         return shown;
     }
+
     fill(&mut shown, "Mode", json!(""));
     for upstream in items(shown.get_mut("Upstreams")) {
         fill(upstream, "Datacenter", json!(""));

@@ -90,6 +90,7 @@ pub fn prometheus(report: &Report, telemetry: &Telemetry) -> String {
             metrics.entry(name).or_insert((kind, Vec::new())).1.extend(lines);
         }
     };
+
     for row in &report.gauges {
         let labels = format_labels(row);
         add(telemetry.gauge(row.name), "gauge", &|name| vec![format!("{name}{labels} {}", row.value)]);
@@ -108,6 +109,7 @@ pub fn prometheus(report: &Report, telemetry: &Telemetry) -> String {
     for row in &report.histograms {
         add(telemetry.event(row.name), "histogram", &|name| buckets(name, &row.value));
     }
+
     let mut out = String::new();
     for (name, (kind, lines)) in metrics {
         let _ = writeln!(out, "# HELP {name} {name}\n# TYPE {name} {kind}\n{}", lines.join("\n"));

@@ -47,6 +47,7 @@ impl Selection<'_> {
         if filter.is_none() && meta.is_empty() {
             return None;
         }
+
         let mut budget = INDEXED_NODES_MAX.min(query.estimate_size(store) / BYTES_PER_LOOKUP);
         let find = |key: NodeKey<'_>, budget: &mut usize| {
             // A look-up that finds too many leaves as much again for the other comparisons.
@@ -55,6 +56,7 @@ impl Selection<'_> {
             *budget -= if matches!(key, NodeKey::Tag(_)) { limit } else { found.as_ref().map_or(limit, Vec::len) };
             found
         };
+
         let by_meta =
             meta.iter().filter_map(|(key, value)| find(NodeKey::Meta(key, value), &mut budget)).min_by_key(Vec::len);
         if let Some(nodes) = &by_meta {
@@ -64,6 +66,7 @@ impl Selection<'_> {
         let by_filter = filter.and_then(|filter| {
             filter.look_up(|selector, text| find(node_key(&encoding.form, selector, text)?, &mut budget))
         });
+
         let mut nodes = by_meta.into_iter().chain(by_filter).min_by_key(Vec::len)?;
         nodes.sort_unstable();
         nodes.dedup();
@@ -93,6 +96,7 @@ impl Selection<'_> {
             let has_subject = matches!(query, Query::Mesh(MeshQuery::Summary(summary)) if summary.subject.is_some());
             return run(if has_subject { RowFilter::Neighbours } else { RowFilter::All });
         };
+
         // An instance in the mesh gets its virtual address later.
         let names_addresses = filter.names_any(&["TaggedAddresses", "ServiceTaggedAddresses"]);
         let is_undecided =

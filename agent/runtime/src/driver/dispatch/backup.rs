@@ -67,11 +67,13 @@ impl Dispatcher {
         let permit = self.backup_permit().ok_or_else(too_many_backups)?;
         let request = BackupRequest { consistency, hops: 0, budget_ms: budget_ms(self, clock::now() + CALL_TIMEOUT) };
         let failed = |error: WanError| Reply::text(500, error.to_string());
+
         let is_server = self.facts().config.server;
         let servers = match is_server {
             true => self.state.federation().servers(datacenter, clock::now()).map_err(failed)?,
             false => wan::federated_servers(self),
         };
+
         let mut failure = failed(self.state.federation().unreachable(datacenter));
         for server in servers {
             let response = if is_server {
@@ -146,6 +148,7 @@ impl Dispatcher {
             Ok(target) => target,
             Err(reason) => return Attempt::Unserved(reason),
         };
+
         let request = BackupRequest { consistency, hops: hops + 1, budget_ms: budget_ms(self, deadline) };
         let prefer = if consistency == Consistency::Stale { Prefer::Home } else { Prefer::Leader };
         let policy =

@@ -236,6 +236,7 @@ impl Machine for Dispatcher {
             speaker: &ANYONE,
             properties: &[],
         };
+
         match survey {
             Survey::Metrics { prometheus } => {
                 let Some(report) = self.metrics(prometheus, call, view).await else {

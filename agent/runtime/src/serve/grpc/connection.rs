@@ -197,6 +197,7 @@ impl Server {
                 request.into_body(),
             )))
         };
+
         // hyper polls the body only while the proxy reads it, and drops it when the proxy is gone.
         let frames = stream::unfold(Some((stream, connection, permit)), async |mut open| {
             let (stream, connection, _permit) = open.as_mut()?;

@@ -139,6 +139,7 @@ impl DiscoveryStream {
         if self.watches.dispatcher.is_behind_others() {
             return Err(Status::new(Code::Unavailable, "this server is not part of a quorum; connect to another one"));
         }
+
         let permissions = StreamPermissions::of(&self.watches, &self.token).await?;
         self.report_rejections(&permissions.granted);
         let settings = self.live_settings.load_full();
@@ -148,6 +149,7 @@ impl DiscoveryStream {
             self.settings = settings;
             self.resubscribe()?;
         }
+
         if self.shares.is_empty() && self.idle_permit.is_none() {
             self.idle_permit = Some(IDLE.try_acquire().map_err(|_exhausted| {
                 let message = format!("{IDLE_MAX} xDS streams read no service already; use a token with service:read");
@@ -163,6 +165,7 @@ impl DiscoveryStream {
         let mut updates = SelectAll::new();
         self.shares.clear();
         self.idle_permit = None;
+
         for name in self.session.names().map(str::to_owned).collect::<Vec<_>>() {
             match Target::parse(&name, &self.settings) {
                 Some(target) if granted.service_read(target.service()) => {
@@ -189,6 +192,7 @@ impl DiscoveryStream {
                 }
             }
         }
+
         self.updates = updates;
         Ok(())
     }

@@ -265,6 +265,7 @@ impl XdsStream {
         if !dispatcher.handle.facts.config.acl.enabled {
             return Ok(());
         }
+
         let secret = dispatcher.speakers.secret_for(self.token.reveal());
         let caller = authorize::resolve(dispatcher, &dispatcher.view(), &secret).await;
         self.is_token_resolved = !matches!(caller, Ok(None));
@@ -276,6 +277,7 @@ impl XdsStream {
         self.lacks_registration |= registration
             .iter()
             .any(|registration| caller.may.ask(Access::Read, Resource::Service, &registration.name).is_err());
+
         // A token that lacks the permission gets no snapshot, from which the name could be taken.
         let registered = || {
             registration.map(|registration| {
@@ -286,6 +288,7 @@ impl XdsStream {
         // Envoy reconnects. A stream that waited would hold memory for a caller without any permission.
         let unknown = || Status::new(Code::NotFound, format!("no proxy {id:?} is registered with this agent"));
         let service = known.or_else(registered).ok_or_else(unknown)?;
+
         let may_write = |service: &str| caller.may.ask(Access::Write, Resource::Service, service);
         if let Some(Role::Terminating(services)) = self.snapshot.as_ref().map(|snapshot| &snapshot.role) {
             let names = services.iter().map(|service| &service.link.service.name);

@@ -122,6 +122,7 @@ pub(crate) async fn answer(
         let is_ui_root = path == "/" || path == config.path.trim_end_matches('/');
         return is_ui_root.then(|| Reply::empty(307).with("location", config.path.clone()));
     };
+
     let (name, content) = match &config.dir {
         Some(dir) => from_dir(dir, rest).await?,
         None => match translate_consul_path(rest) {
@@ -217,9 +218,11 @@ fn file_response(name: &str, content: &[u8], if_none_match: &str) -> Reply {
         "woff2" => "font/woff2",
         _ => "application/octet-stream",
     };
+
     let mut hasher = DefaultHasher::new();
     content.hash(&mut hasher);
     let etag = format!("\"{:016x}\"", hasher.finish());
+
     let reply = if if_none_match == etag { Reply::empty(304) } else { Reply::empty(200).body(content.to_vec()) };
     reply
         .with("content-type", content_type)

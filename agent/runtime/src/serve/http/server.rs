@@ -255,6 +255,7 @@ async fn serve_request(request: Request<Incoming>, connection: &Connection) -> H
         let path = head.uri.path();
         respond(dispatcher.refuse(method, path, source, reply), false)
     };
+
     if let Some(permit) = connection.transport.permit()
         && let Err(error) = permit.admit(is_watch(&head)).await
     {
@@ -265,6 +266,7 @@ async fn serve_request(request: Request<Incoming>, connection: &Connection) -> H
     if let Some(refused) = refuse_cross_site(&head, connection) {
         return refuse(refused);
     }
+
     if facts.config.ui.enabled && !head.uri.path().starts_with("/v1/") {
         let header = |name| head.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let method = Method::parse(head.method.as_str());
@@ -281,6 +283,7 @@ async fn serve_request(request: Request<Incoming>, connection: &Connection) -> H
             "The web UI is disabled. Set ui_config.enabled = true, and restart the agent.\n",
         ));
     }
+
     let Some(mut call) = call(&head, source) else { return refuse(answer::bad_query()) };
     let gzip = call.gzip;
     let (_permit, streamed) = match receive_body(&mut call, body, dispatcher).await {
@@ -292,6 +295,7 @@ async fn serve_request(request: Request<Incoming>, connection: &Connection) -> H
     if head.version < http::Version::HTTP_2 && !may_wait(&head) {
         connection.owes_response.store(true, Ordering::Relaxed);
     }
+
     let audit = dispatcher.begin_audit(&call).await;
     let mut reply = match connection.transport.permit().map(ConnectionPermit::port) {
         Some(Port::Shared) => dispatcher.serve_shared(call).await,
@@ -307,6 +311,7 @@ async fn serve_request(request: Request<Incoming>, connection: &Connection) -> H
     if let Some(line) = audit {
         line.finish(&reply).await;
     }
+
     // A load balancer can send the next request to another server only if it comes on a new connection.
     if reply.status >= 500 && dispatcher.is_behind_others() {
         connection.should_close.store(true, Ordering::Relaxed);
@@ -466,6 +471,7 @@ fn refuse_cross_site(head: &Parts, Connection { dispatcher, transport, .. }: &Co
     if !verifies_host && !head.headers.contains_key(header::ORIGIN) {
         return None;
     }
+
     let text = |name| head.headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes())).unwrap_or_default();
     let origin = text(header::ORIGIN);
     let host = head.uri.authority().map_or_else(|| text(header::HOST), |authority| authority.as_str().into());
@@ -477,6 +483,7 @@ fn refuse_cross_site(head: &Parts, Connection { dispatcher, transport, .. }: &Co
         }
         if verifies_host { origins.refuse_host(&origin, &host) } else { None }
     };
+
     let mut reason = refusal(origins)?;
     let name = origin::host_name(&host);
     if dispatcher.client.tls.has_https_name(name) {
@@ -489,6 +496,7 @@ fn refuse_cross_site(head: &Parts, Connection { dispatcher, transport, .. }: &Co
 pub fn call(head: &Parts, source: Option<IpAddr>) -> Option<Call> {
     let text =
         |name: HeaderName| head.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned();
+
     let mut token = text(HeaderName::from_static("x-consul-token"));
     if token.is_empty() {
         let authorization = text(header::AUTHORIZATION);
@@ -498,6 +506,7 @@ pub fn call(head: &Parts, source: Option<IpAddr>) -> Option<Call> {
             rest.split_whitespace().next().unwrap_or_default().clone_into(&mut token);
         }
     }
+
     let mut params = match head.uri.query() {
         Some(query) => Params::parse_strict(query)?,
         None => Params::default(),
@@ -508,6 +517,7 @@ pub fn call(head: &Parts, source: Option<IpAddr>) -> Option<Call> {
             params.push(name, value);
         }
     }
+
     Some(Call {
         method: Method::parse(head.method.as_str()),
         path: head.uri.path().to_owned(),
@@ -526,6 +536,7 @@ fn respond(reply: Reply, gzip: bool) -> HttpResponse {
     let Reply { status, headers, body, stream: _ } = reply;
     let mut response = Response::new(Either::Left(SlicedBody::default()));
     *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+
     response.headers_mut().reserve(headers.len() + 2);
     let is_plain =
         |text: &str| !text.is_empty() && text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
@@ -546,6 +557,7 @@ fn respond(reply: Reply, gzip: bool) -> HttpResponse {
             response.headers_mut().append(name, value);
         }
     }
+
     let body = if gzip && !body.is_empty() && !response.headers().contains_key(header::CONTENT_ENCODING) {
         response.headers_mut().insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
         wire::gzip(&body)

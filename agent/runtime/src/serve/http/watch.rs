@@ -104,6 +104,7 @@ async fn watch_blocking(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch
     let next = if watch.shape.is_broad() { watch.fresh() } else { watch.read.clone() };
     let mut backoff = RETRY;
     let secret = || dispatcher.speakers.secret_for(watch.read.secret());
+
     loop {
         let Ok(permit) = stream.reserve().await else { return };
         let first_secret = secret();
@@ -120,6 +121,7 @@ async fn watch_blocking(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch
             }
         };
         backoff = RETRY;
+
         // Until the client reads too slowly, a read fails, or the agent's default token changes, which may see other rows.
         while secret() == first_secret {
             let Ok((new_index, reply)) = read(&dispatcher, &next, Some(index)).await else {

@@ -27,12 +27,14 @@ pub(super) async fn serve(
         Arc::clone(&connection.batched).try_acquire_many_owned(CALLS_MAX as u32).or(Err(Unserved::Busy))?;
     let requests = tokio::time::timeout(BODY_TIMEOUT, read(body)).await.or(Err(BodyError::Broken))??;
     drop(permits.split(CALLS_MAX - requests.len()));
+
     let call = |(request, position)| respond(Arc::clone(connection), position, request);
     let mut calls: FuturesUnordered<_> = requests.into_iter().zip(0..).map(call).collect();
     let first = next_responses(&mut calls, &mut permits).await.unwrap_or_default();
     if calls.is_empty() {
         return Ok(Either::Left(first.into()));
     }
+
     let (sender, queue) = mpsc::channel(CALLS_MAX);
     task::spawn(async move {
         let rest = async {

@@ -111,6 +111,7 @@ pub(crate) async fn serve(listener: Listeners, dispatcher: Arc<Dispatcher>, tls:
     let mut stopping = dispatcher.handle.stopping.subscribe();
     // Without a free file, no agent can connect.
     let accept = || listener.accept().inspect_err(|_| admission::note_refused_connection(&*dispatcher));
+
     loop {
         let (stream, from) = tokio::select! {
             accepted = listener::next(accept) => accepted,
@@ -121,6 +122,7 @@ pub(crate) async fn serve(listener: Listeners, dispatcher: Arc<Dispatcher>, tls:
             slots::refuse(stream);
             continue;
         };
+
         let stopping = stopping.clone();
         dispatcher.handle.meter.count(Metric::RpcAccept, 1);
         let dispatcher = Arc::clone(&dispatcher);
@@ -169,10 +171,12 @@ async fn connection(
 ) {
     let _ = stream.set_nodelay(true);
     let socket = ArcSwapOption::<Socket>::from_pointee(duplicate(SockRef::from(&stream)).ok());
+
     // Connections that do not greet must not occupy the reserve for long.
     let greeting_timeout = if slot.is_reserved { RESERVE_GREETING_TIMEOUT } else { GREETING_TIMEOUT };
     let awaits_roots = needs_roots(&slot, &dispatcher) && !(dispatcher.handle.view.load().caught_up && tls.has_roots());
     let Some((stream, session)) = tls.admit(stream, greeting_timeout, awaits_roots).await else { return };
+
     let caller = PeerConnection::new(session.peer(), session.security());
     let streams_max = if caller.peer == Peer::Unverified { UNVERIFIED_STREAMS_MAX } else { STREAMS_MAX };
     let is_client = matches!(caller.peer, Peer::Agent(_) | Peer::Client);
@@ -180,11 +184,13 @@ async fn connection(
         // The reset of a connection that an agent has given up may be lost, and its writes arrive while this end is open.
         let _ = keep_alive(socket, KEEP_ALIVE, Duration::from_secs(2), 5);
     }
+
     let batched = Arc::new(Semaphore::new(STREAMS_MAX as usize));
     let pacer = Pacer::default();
     let is_home = AtomicBool::new(false);
     let connection = Arc::new(Connection { dispatcher, caller, session, bytes, batched, socket, pacer, slot, is_home });
     let Connection { caller, session, .. } = &*connection;
+
     let service = service_fn({
         let connection = Arc::clone(&connection);
         move |request: Request<Incoming>| {
@@ -199,6 +205,7 @@ async fn connection(
             })
         }
     });
+
     let mut serving = pin!(
         hyper::server::conn::http2::Builder::new(task::Executor)
             .timer(TokioTimer::new())
@@ -211,6 +218,7 @@ async fn connection(
             .max_local_error_reset_streams(None)
             .serve_connection(TokioIo::new(stream), service)
     );
+
     let drained = pin!(async {
         let open_for = session.remaining().checked_sub(DRAIN).unwrap_or(DRAIN);
         tokio::select! {
@@ -221,6 +229,7 @@ async fn connection(
         serving.as_mut().graceful_shutdown();
         let _ = serving.await;
     });
+
     tokio::select! {
         () = unless_silent(drained, || caller.hello().is_some() || caller.remote().is_some(), greeting_timeout) => {}
         () = session.ended(tls) => {}

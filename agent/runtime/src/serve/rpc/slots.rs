@@ -86,6 +86,7 @@ impl Slot {
 pub(super) fn refuse(stream: TcpStream) {
     static REFUSED: Semaphore = Semaphore::const_new(REFUSED_MAX);
     let Some(permit) = REFUSED.try_acquire().ok().filter(|_| !open_files::is_reserved(&stream)) else { return };
+
     task::spawn(async move {
         for _ in 0..REFUSAL_SECONDS {
             if has_closed(&stream) {

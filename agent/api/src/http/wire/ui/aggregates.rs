@@ -108,6 +108,7 @@ impl<'a> Aggregates<'a> {
             });
             lookups.min()
         };
+
         let unidentified_nodes = mesh.consumers(key).filter_map(|consumer| match consumer {
             ServiceConsumer::Node(name) if own.is_some() => Some(name.as_str()),
             _ => None,
@@ -122,6 +123,7 @@ impl<'a> Aggregates<'a> {
                 Intention::between(&aggregate.name, service, mesh),
             )
         });
+
         Topology {
             protocol: if gateway { "" } else { &mesh.protocol },
             transparent_proxy: own.and_then(|own| own.transparent_proxies).unwrap_or(false),
