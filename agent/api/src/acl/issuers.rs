@@ -119,7 +119,10 @@ impl Issuers {
         let now = self.transport.now();
         let entry = self.api_servers.get(&cluster.endpoint, now);
         let ApiServer { rate, waiters } = &*entry;
-        let _permit = waiters.enter().filter(|_| rate.admits(now)).ok_or(LoginError::Busy)?;
+        let _permit = waiters.enter().ok_or(LoginError::Busy)?;
+        if !rate.admits(now) {
+            return Err(LoginError::Busy);
+        }
 
         Ok(cluster.review(&*self.transport, bearer).await.map_err(|error| cluster.explain(error, unix_s))?)
     }

@@ -213,7 +213,6 @@ impl JwtValidator {
         }
 
         let seconds = |name| Ok::<_, BadField>(object.integer(name)?.unwrap_or_default() / 1_000_000_000);
-        let leeway = |span: i64, default| if span == 0 { default } else { span.max(0) };
         let cache_seconds = if source.is_some() { seconds("JWKSCacheDuration")? } else { 0 };
         let cache_duration = match cache_seconds {
             seconds @ 1.. => Duration::from_secs(seconds.unsigned_abs()).min(STALE_MAX),
@@ -373,6 +372,11 @@ impl JwtValidator {
         }
         Ok(named)
     }
+}
+
+/// A configured leeway in seconds: zero selects the default, and a negative value means none.
+fn leeway(span: i64, default: i64) -> i64 {
+    if span == 0 { default } else { span.max(0) }
 }
 
 /// Signs tokens with a key on P-256.

@@ -110,11 +110,11 @@ impl Key {
 
         let bytes = |name: &str| URL_SAFE_NO_PAD.decode(jwk[name].as_str()?.trim_end_matches('=')).ok();
         // Some issuers drop the leading zeros of a coordinate.
-        let coordinate = |name, size: usize| {
-            let number = bytes(name)?;
-            Some([vec![0; size.checked_sub(number.len())?], number].concat())
+        let point = |size: usize| {
+            let x = bytes("x")?;
+            let y = bytes("y")?;
+            Some([vec![4], vec![0; size.checked_sub(x.len())?], x, vec![0; size.checked_sub(y.len())?], y].concat())
         };
-        let point = |size| Some([vec![4], coordinate("x", size)?, coordinate("y", size)?].concat());
 
         match (jwk["kty"].as_str()?, jwk["crv"].as_str()) {
             ("RSA", _) => {

@@ -12,7 +12,10 @@ pub fn dns_names(store: &Store, config: &Resolved, service: &str) -> Vec<String>
     let entry = store.config_entries().get(Kind::IngressGateway, service).map(|row| &*row.entry);
     let Some(ConfigEntry::IngressGateway(gateway)) = entry else { return Vec::new() };
     // Entries are found in any case, but tokens are checked against the exact name.
-    let Some(hosts) = gateway.certificate_hosts().filter(|_| gateway.name == service) else { return Vec::new() };
+    if gateway.name != service {
+        return Vec::new();
+    }
+    let Some(hosts) = gateway.certificate_hosts() else { return Vec::new() };
 
     let domains = [&config.dns_config.domain, &config.dns_config.alt_domain].map(|domain| domain.trim_matches('.'));
     let wildcards = |domain| [format!("*.ingress.{domain}"), format!("*.ingress.{}.{domain}", config.datacenter)];

@@ -135,7 +135,9 @@ impl Ca<'_> {
         }
 
         let update = CaUpdate { forced, ..result? };
-        if let Some(Successor { root, .. }) = update.successor.as_ref().filter(|_| self.certifies_agents) {
+        if self.certifies_agents
+            && let Some(Successor { root, .. }) = &update.successor
+        {
             rotation::verify_trial_agent(root, root, self.unix_ms / 1000)?;
         }
         Ok(MeshCommand::ConfigureCa(Box::new(self.cross_signed(update, false).await?)))

@@ -121,11 +121,9 @@ impl Vault {
         let response = session(Secret::default()).auth(&format!("{mount}/login"), Some(body)).await?;
         let token =
             Secret::from(response["auth"]["client_token"].as_str().ok_or(VaultError::Response("token"))?.to_owned());
-        self.logins().push_front(Login {
-            server: settings.server.clone(),
-            credentials: credentials.clone(),
-            token: token.clone(),
-        });
+
+        let login = Login { server: settings.server.clone(), credentials: credentials.clone(), token: token.clone() };
+        self.logins().push_front(login);
         self.logins().truncate(LOGINS_MAX);
         session(token).renewed().await
     }

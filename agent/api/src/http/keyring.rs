@@ -138,9 +138,9 @@ pub fn merged_response(pools: &[PoolResults<impl Display>], listed: bool, facts:
     let mut errors: Vec<_> =
         rings.iter().flat_map(|(wan, datacenter, holders)| member_errors(*wan, datacenter, holders)).collect();
     let missing = pools.iter().filter_map(|pool| Some((pool.datacenter.as_str(), pool.holders.as_ref().err()?)));
-    errors.extend(
-        missing.clone().filter(|_| !listed).map(|(datacenter, why)| format!("{} error: {why}", lan(datacenter))),
-    );
+    if !listed {
+        errors.extend(missing.clone().map(|(datacenter, why)| format!("{} error: {why}", lan(datacenter))));
+    }
     if !errors.is_empty() {
         return error_reply(&errors);
     }

@@ -85,7 +85,7 @@ pub(super) fn holder(text: &str) -> Result<Uuid, SessionIdError> {
 
 /// The id of a session or a prepared query, in the only form that Consul accepts.
 pub(super) fn id(text: &str) -> Option<Uuid> {
-    Uuid::try_parse(text).ok().filter(|_| text.len() == uuid::fmt::Hyphenated::LENGTH)
+    if text.len() == uuid::fmt::Hyphenated::LENGTH { Uuid::try_parse(text).ok() } else { None }
 }
 
 fn require_session(text: &str) -> Result<&str, Reply> {

@@ -168,17 +168,15 @@ fn write(context: &Context<'_>, change: Change) -> Result<Plan, Reply> {
 /// The change with the service for which the caller is authorized; `None` if nothing is to be done.
 fn instance_change(context: &Context<'_>, change: Change) -> Result<Option<(ServiceName, InstanceChange)>, Reply> {
     let store = &context.view.store;
-    let refuse = |refused| answer::local_reply(Err(refused));
-    let permitted = |name: &ServiceName| context.require(Access::Write, Resource::Service, name).map(|()| name.clone());
     let service_of = |id: &str, unknown: fn(String) -> Refused| {
-        permitted(&store.service(SHARED_NODE, id).ok_or_else(|| refuse(unknown(id.to_owned())))?.name)
+        writable_service(context, &store.service(SHARED_NODE, id).ok_or_else(|| refuse(unknown(id.to_owned())))?.name)
     };
     let find_check =
         |id: &str| store.check(SHARED_NODE, id).ok_or_else(|| refuse(Refused::UnknownCheck(id.to_owned())));
 
     Ok(Some(match change {
         Change::RegisterService { spec, replace_checks: replacement } => {
-            let service = permitted(&spec.service.name)?;
+            let service = writable_service(context, &spec.service.name)?;
             validate_instance(&spec.service)?;
             let checks = spec.checks.into_iter().map(|check| check_row(store, check)).collect::<Result<_, _>>()?;
 
@@ -186,14 +184,8 @@ fn instance_change(context: &Context<'_>, change: Change) -> Result<Option<(Serv
             if store.feature_level() >= SHARED_DEFINITIONS_LEVEL {
                 (service, InstanceChange::Define { instance, checks, replacement })
             } else {
-                (
-                    service,
-                    InstanceChange::Register {
-                        instance,
-                        checks,
-                        replaces_checks: replacement == CheckReplacement::All,
-                    },
-                )
+                let replaces_checks = replacement == CheckReplacement::All;
+                (service, InstanceChange::Register { instance, checks, replaces_checks })
             }
         }
         Change::DeregisterService(id) => (service_of(&id, Refused::UnknownService)?, InstanceChange::Deregister(id)),
@@ -203,11 +195,11 @@ fn instance_change(context: &Context<'_>, change: Change) -> Result<Option<(Serv
             (service, InstanceChange::RegisterCheck(Box::new(check_row(store, spec)?)))
         }
         Change::DeregisterCheck(id) => {
-            (permitted(&find_check(&id)?.service_name)?, InstanceChange::DeregisterCheck(id))
+            (writable_service(context, &find_check(&id)?.service_name)?, InstanceChange::DeregisterCheck(id))
         }
         Change::UpdateCheck { id, status, output } => {
             let check = find_check(&id)?;
-            let service = permitted(&check.service_name)?;
+            let service = writable_service(context, &check.service_name)?;
             check.ttl().ok_or_else(|| refuse(Refused::NotTtl(id.to_string())))?;
             (service, InstanceChange::Heartbeat(id, status, stored_output(context, &output)))
         }
@@ -222,6 +214,15 @@ fn instance_change(context: &Context<'_>, change: Change) -> Result<Option<(Serv
         }
         _ => return Err(SharedPortError::OneAgent.into()),
     }))
+}
+
+fn writable_service(context: &Context<'_>, name: &ServiceName) -> Result<ServiceName, Reply> {
+    context.require(Access::Write, Resource::Service, name)?;
+    Ok(name.clone())
+}
+
+fn refuse(refused: Refused) -> Reply {
+    answer::local_reply(Err(refused))
 }
 
 fn stored_output(context: &Context<'_>, output: &str) -> String {

@@ -6,7 +6,7 @@ use super::{Context, options, wan};
 use crate::call::{Call, Consistency, Plan, Reply, RestoreOptions, Source};
 
 pub(crate) fn save(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    let remote = options::remote_datacenter(context.facts, call).filter(|_| wan::is_federated(context));
+    let remote = federated_datacenter(context, call);
     if remote.is_none() {
         options::here(context, call)?;
     }
@@ -20,7 +20,7 @@ pub(crate) fn save(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, 
 }
 
 pub(crate) fn restore(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    if let Some(other) = options::remote_datacenter(context.facts, call).filter(|_| wan::is_federated(context)) {
+    if let Some(other) = federated_datacenter(context, call) {
         return Err(Reply::text(500, format!("a snapshot is restored in its own datacenter: ask an agent of {other}")));
     }
     options::here(context, call)?;
@@ -34,4 +34,10 @@ pub(crate) fn restore(context: &Context<'_>, call: &Call, _: &str) -> Result<Pla
         allows_other_datacenter: options::switch(call, "other-datacenter")?,
     };
     Ok(Plan::Stream(Source::Restore(call.secret().to_owned().into(), options)))
+}
+
+/// The other datacenter that the request names, if this one is federated.
+fn federated_datacenter<'a>(context: &Context<'_>, call: &'a Call) -> Option<&'a str> {
+    let datacenter = options::remote_datacenter(context.facts, call)?;
+    wan::is_federated(context).then_some(datacenter)
 }

@@ -111,10 +111,12 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, R
     }
 
     // A transaction that only reads needs no log entry, unless a sequencer must be checked.
-    match read_only_lookups(&ops).filter(|_| fence.is_none()) {
-        Some(looks) => options::read_now(context, call, Query::Txn { looks }),
-        None => Ok(Plan::Write(Command::Txn(Txn { fence, ops }), WriteAnswer::Results)),
+    if fence.is_none()
+        && let Some(looks) = read_only_lookups(&ops)
+    {
+        return options::read_now(context, call, Query::Txn { looks });
     }
+    Ok(Plan::Write(Command::Txn(Txn { fence, ops }), WriteAnswer::Results))
 }
 
 /// The operations that are denied, or else those that fail in a dry run, so that the client gets all errors at once.

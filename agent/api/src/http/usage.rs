@@ -100,7 +100,8 @@ pub(crate) fn usage(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan,
 
 /// Adds the usage of the other datacenters that have responded to that of this one, which comes first.
 pub fn merge(mut replies: Vec<(&str, Reply)>, facts: &Facts, call: &Call) -> Reply {
-    let read = |reply: &Reply| serde_json::from_slice::<Value>(&reply.body).ok().filter(|_| reply.status == 200);
+    let read =
+        |reply: &Reply| if reply.status == 200 { serde_json::from_slice::<Value>(&reply.body).ok() } else { None };
     let (_, own) = replies.remove(0);
     let Some(mut report) = read(&own) else { return own };
 

@@ -196,6 +196,7 @@ pub fn replication_status(context: &Context<'_>, call: &Call, status: &WanStatus
     let copy = context.view.store.replication();
     let index = copy.and_then(|copy| copy.version).map_or(0, |version| version.index.0);
     let time = |unix_ms: Option<u64>| unix_ms.map_or_else(|| acl::ZERO_TIME.to_owned(), wire::rfc3339);
+    let lag_seconds = status.replication.lag(context.now).map(|lag| lag.as_secs());
     let enabled = confirmed.is_some();
 
     let is_operator_route = is_operator_route(call);
@@ -213,11 +214,7 @@ pub fn replication_status(context: &Context<'_>, call: &Call, status: &WanStatus
         last_success: time(*success_unix_ms),
         last_error: time(error.as_ref().map(|(unix_ms, _)| *unix_ms)),
         last_error_message: error.as_ref().map_or("", |(_, message)| message),
-        lag_seconds: status
-            .replication
-            .lag(context.now)
-            .map(|lag| lag.as_secs())
-            .filter(|lag| is_operator_route || *lag > 0),
+        lag_seconds: lag_seconds.filter(|lag| is_operator_route || *lag > 0),
         returned_tokens: Some(returned.len()).filter(|count| *count > 0),
         configured_primary: (is_operator_route && status.names_primary)
             .then_some(&context.facts.config.primary_datacenter),

@@ -191,7 +191,7 @@ impl Hub {
 
         self.close_if_unused(group_id);
         // It keeps its ticket, which barriers may wait for.
-        if let Some(ticket) = next.or_else(|| ticket.filter(|_| lacks_response))
+        if let Some(ticket) = next.or(if lacks_response { ticket } else { None })
             && !self.offload(group_id, Some(ticket))
         {
             self.wake(group_id, responses);

@@ -141,8 +141,10 @@ fn template(object: &Object<'_>, grantee: Grantee) -> Result<TemplatedPolicy, Re
     let given = text("TemplateID")?;
     let name = text("TemplateName")?;
     let datacenters = object.strings("Datacenters").map_err(field_error(grantee.kind()))?;
-    let by_id = || PolicyTemplate::ALL.into_iter().find(|template| template.id().to_string() == given);
-    let Some(template) = templates::named(&name).or_else(by_id) else {
+
+    let template = templates::named(&name)
+        .or_else(|| PolicyTemplate::ALL.into_iter().find(|template| template.id().to_string() == given));
+    let Some(template) = template else {
         return Err(invalid_request(match grantee {
             _ if name.is_empty() => {
                 format!("templated policy is missing the template name field on this {}", grantee.lowercase())

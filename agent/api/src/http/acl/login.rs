@@ -61,7 +61,10 @@ pub fn token(acl: &Acl, login: &Login, identity: &Identity, datacenter: &str, un
 fn apply_binding_rules(acl: &Acl, method: &str, identity: &Identity, datacenter: &str) -> Grants {
     let mut grants = Grants::default();
     for rule in acl.bindings().filter(|rule| rule.method == method && selector_matches(rule, identity)) {
-        let text = rule.variable.as_ref().filter(|_| rule.kind == "templated-policy").unwrap_or(&rule.name);
+        let text = match &rule.variable {
+            Some(variable) if rule.kind == "templated-policy" => variable,
+            _ => &rule.name,
+        };
         let Ok(name) = interpolate_identity(text, identity, "") else { continue };
 
         match rule.kind.as_str() {

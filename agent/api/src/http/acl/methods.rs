@@ -204,12 +204,11 @@ fn validate_rule(context: &Context<'_>, rule: &BindingRule) -> Result<(), Reply>
         return Err(invalid("no BindName is set"));
     }
     if rule.variable.is_some() && rule.kind != "templated-policy" {
-        return Err(invalid_request(
-            "invalid Binding Rule: BindVars cannot be set when bind type is not templated-policy.",
-        ));
+        let why = "BindVars cannot be set when bind type is not templated-policy.";
+        return Err(invalid_request(format!("invalid Binding Rule: {why}")));
     }
-    let invalid_binding = |why: String| invalid(&format!("invalid BindName or BindVars: {why}"));
-    let failed = |why: String| invalid_binding(format!("failed to validate bindType {:?}: {why}", rule.kind));
+
+    let failed = |why: String| invalid_binding(&format!("failed to validate bindType {:?}: {why}", rule.kind));
     match rule.kind.as_str() {
         "service" | "node" | "role" | "policy" => {
             let name =
@@ -232,8 +231,12 @@ fn validate_rule(context: &Context<'_>, rule: &BindingRule) -> Result<(), Reply>
             let name = interpolate_identity(variable, &blank, "x").map_err(|bad| failed(interpolation_error(&bad)))?;
             templates::check(template, &name).map_err(|error| failed(error.to_string()))
         }
-        kind => Err(invalid_binding(format!("invalid Binding Rule: unknown BindType {kind:?}"))),
+        kind => Err(invalid_binding(&format!("invalid Binding Rule: unknown BindType {kind:?}"))),
     }
+}
+
+fn invalid_binding(why: &str) -> Reply {
+    invalid_request(format!("Invalid Binding Rule: invalid BindName or BindVars: {why}"))
 }
 
 fn interpolation_error(bad: &InterpolationError) -> String {

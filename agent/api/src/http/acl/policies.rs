@@ -57,13 +57,11 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan
         return Err(Reply::text(400, "Policy ID in URL and payload do not match"));
     }
 
-    let name = string("Name")?;
-    let rules_text = string("Rules")?;
     let mut policy = AclPolicy {
-        name,
+        name: string("Name")?,
+        text: string("Rules")?,
         description: string("Description")?,
         rules: Vec::new(),
-        text: rules_text,
         datacenters: object.strings("Datacenters").map_err(field_error(KIND))?,
         ..AclPolicy::default()
     };

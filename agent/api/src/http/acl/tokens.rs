@@ -136,10 +136,9 @@ fn new_token(context: &Context<'_>, acl: &Acl, object: &Object<'_>) -> Result<Ac
         expires_ms: expiry(object, context.unix_ms)?,
         ..Token::default()
     };
-    Ok(spelled(
-        token,
-        TokenSpelling { accessor: written_accessor, creation: String::new(), expiry: expiration_time(object)? },
-    ))
+    let spelling =
+        TokenSpelling { accessor: written_accessor, creation: String::new(), expiry: expiration_time(object)? };
+    Ok(spelled(token, spelling))
 }
 
 /// The row of a token, with the client's spelling of its id and times where that differs from the canonical form.
@@ -302,11 +301,8 @@ pub(crate) fn bootstrap(context: &Context<'_>, call: &Call, _: &str) -> Result<P
         .map_err(|bad| super::unexpected_input(prefix, bad))?;
     if !secret.is_empty() && parse_id(&secret).is_none() {
         let whole = secret.len() == uuid::fmt::Hyphenated::LENGTH;
-        return Err(invalid_request(if whole {
-            "uuid is improperly formatted"
-        } else {
-            "uuid string is wrong length"
-        }));
+        let why = if whole { "uuid is improperly formatted" } else { "uuid string is wrong length" };
+        return Err(invalid_request(why));
     }
 
     let token = Token {

@@ -77,15 +77,10 @@ pub(super) fn stats(context: &Context<'_>, wan: &WanStatus) -> Stats {
 
 fn raft(context: &Context<'_>) -> BTreeMap<&'static str, String> {
     let view = context.view;
-    let state = match (view.leading, &view.leader) {
-        (true, _) => "Leader",
-        (false, Some(_)) => "Follower",
-        (false, None) => "no leader",
-    };
-    let last_contact = match (view.leading, &view.leader) {
-        (true, _) => "0".to_owned(),
-        (false, Some(_)) => format_duration(context.now.since(view.heard)),
-        (false, None) => "never".to_owned(),
+    let (state, last_contact) = match (view.leading, &view.leader) {
+        (true, _) => ("Leader", "0".to_owned()),
+        (false, Some(_)) => ("Follower", format_duration(context.now.since(view.heard))),
+        (false, None) => ("no leader", "never".to_owned()),
     };
 
     let voters = view.servers.iter().filter(|server| server.voter).count();

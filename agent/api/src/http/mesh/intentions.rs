@@ -5,13 +5,12 @@ use crate::call::filter::shape;
 use crate::call::{Call, Encoding, Form, Plan, Reply, WriteAnswer};
 use crate::http::connect::enabled;
 use crate::http::route::Permission;
-use crate::http::{Context, acl, options, wire};
+use crate::http::{Context, acl, options, session, wire};
 use lictor_catalog::acl::{Access, Resource};
 use lictor_catalog::mesh::{Intention, IntentionChange, Side};
 use lictor_catalog::query::bare_name;
 use lictor_catalog::{Authorizer as _, Command, MeshCommand, MeshQuery, Query};
 use std::sync::Arc;
-use uuid::Uuid;
 
 /// Maximum number of names in one `match`.
 const NAMES_MAX: usize = 256;
@@ -128,7 +127,7 @@ fn with_timestamps(context: &Context<'_>, body: Intention, id: String) -> Result
 }
 
 fn canonical(id: &str) -> Option<String> {
-    Uuid::try_parse(id).ok().filter(|_| id.len() == uuid::fmt::Hyphenated::LENGTH).map(|id| id.to_string())
+    session::id(id).map(|id| id.to_string())
 }
 
 fn written_id(id: &str) -> Result<String, Reply> {

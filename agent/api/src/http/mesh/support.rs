@@ -109,7 +109,12 @@ fn error_status_problem(extension: &Value) -> Option<String> {
     fn field<'a>(object: &'a Value, name: &str) -> Option<&'a Value> {
         object.as_object()?.iter().find_map(|(key, value)| same(key, name).then_some(value))
     }
-    let config = field(&extension["Arguments"], "Config").filter(|_| extension["Name"] == "builtin/ext-authz")?;
+
+    if extension["Name"] != "builtin/ext-authz" {
+        return None;
+    }
+
+    let config = field(&extension["Arguments"], "Config")?;
     let status = field(config, "StatusOnError")?.as_u64()?;
     let is_known = ENVOY_STATUSES.iter().any(|statuses| statuses.contains(&status));
     (!is_known).then(|| format!("StatusOnError is {status}; use a standard status, such as 403 or 503"))
@@ -182,7 +187,7 @@ pub fn unsupported_extensions(entry: &ConfigEntry) -> impl Iterator<Item = (&str
 
 /// Adds the warnings about a written entry to the response and the log.
 pub fn with_warnings(entry: Option<&ConfigEntry>, reply: Reply) -> Reply {
-    let text = entry.filter(|_| reply.status == 200).map(|entry| warnings(entry).join("; "));
+    let text = if reply.status == 200 { entry.map(|entry| warnings(entry).join("; ")) } else { None };
     let Some(text) = text.filter(|text| !text.is_empty()) else { return reply };
     tracing::warn!(entry = entry.map(ConfigEntry::name), "{text}");
     reply.with("x-lictor-warning", text)
@@ -211,10 +216,8 @@ pub fn warnings(entry: &ConfigEntry) -> Vec<String> {
         ApiGateway, ExportedServices, FileSystemCertificate, HttpRoute, InlineCertificate, JwtProvider, TcpRoute,
     };
     let warning = |setting: &str, denies| {
-        format!(
-            "{setting} is not supported, and {}",
-            if denies { "denies the traffic that it applies to" } else { "has no effect" }
-        )
+        let effect = if denies { "denies the traffic that it applies to" } else { "has no effect" };
+        format!("{setting} is not supported, and {effect}")
     };
 
     if matches!(

@@ -139,12 +139,11 @@ impl Feed {
         // The response for a key or prefix that does not exist.
         let body: &[u8] = if reply.status == 404 { b"[]" } else { &reply.body };
         let rows = rows(state.watch.shape, body).ok_or(MalformedResponseError)?;
-        let mut out = String::new();
+
         let hasher = &self.hasher;
-        let fingerprint = |row: &RawValue| ClientState::Present(hasher.hash_one(row.get()));
         let shape = state.watch.shape;
         let service = |row: &RawValue| service(shape, row.get()).map(|name| hasher.hash_one(folded(&name)));
-        let sent = |row: &RawValue, number| Row { known: fingerprint(row), number, service: service(row) };
+        let sent = |row: &RawValue, number| Row { known: fingerprint(hasher, row), number, service: service(row) };
         let covered_services: Option<BTreeSet<_>> =
             reply.header(PARTIAL).map(|_| rows.values().map(|row| service(row)).collect());
         if covered_services.is_some() && state.snapshot.is_err() {
@@ -153,7 +152,7 @@ impl Feed {
 
         let changed: Vec<(&String, &&RawValue)> = rows
             .iter()
-            .filter(|(key, row)| state.rows.get(*key).is_none_or(|previous| previous.known != fingerprint(row)))
+            .filter(|(key, row)| state.rows.get(*key).is_none_or(|previous| previous.known != fingerprint(hasher, row)))
             .collect();
         let deleted: Vec<&String> = state
             .rows
@@ -169,6 +168,8 @@ impl Feed {
         let ordered = state.watch.shape.is_ordered() && different > 0;
         let reason = state.snapshot.err().or_else(|| has_many_changes.then_some(Reason::ManyChanges));
         let reason = reason.or_else(|| ordered.then_some(Reason::Order));
+
+        let mut out = String::new();
         if let Some(reason) = reason {
             self.last += 1;
             let text = String::from_utf8_lossy(body);
@@ -216,6 +217,10 @@ impl Feed {
             }
         }
     }
+}
+
+fn fingerprint(hasher: &RandomState, row: &RawValue) -> ClientState {
+    ClientState::Present(hasher.hash_one(row.get()))
 }
 
 /// Writes one event, with these JSON fields after `Watch`. Each line of indented JSON becomes a line of the data.

@@ -109,10 +109,8 @@ pub(super) fn stream(context: &Context<'_>, call: &Call, plan: Planner) -> Resul
             header if Params::HEADERS.contains(&header) => {}
             option if OPTIONS.contains(&option) => options.push(option, value),
             "index" | "wait" => {
-                return Err(Reply::text(
-                    400,
-                    "A stream takes no ?index and no ?wait: it begins with what is there and goes on",
-                ));
+                let text = "A stream takes no ?index and no ?wait: it begins with what is there and goes on";
+                return Err(Reply::text(400, text));
             }
             other => return Err(Reply::text(400, unknown_parameter(other))),
         }
@@ -122,10 +120,8 @@ pub(super) fn stream(context: &Context<'_>, call: &Call, plan: Planner) -> Resul
         return Err(Reply::text(400, "Nothing to watch: name something, as in /v1/watch?service=web&kv=app/"));
     }
     if requested.len() > WATCHES_MAX {
-        return Err(Reply::text(
-            400,
-            format!("{} watches are too many for one stream: at most {WATCHES_MAX}", requested.len()),
-        ));
+        let text = format!("{} watches are too many for one stream: at most {WATCHES_MAX}", requested.len());
+        return Err(Reply::text(400, text));
     }
 
     let common = Call { method: Method::Get, params: options, body: bytes::Bytes::new(), gzip: false, ..call.clone() };

@@ -160,19 +160,19 @@ impl<'a> WireGrants<'a> {
             datacenters,
         };
         let node = |NodeIdentity { node, datacenter }: &'a _| WireNodeIdentity { node_name: node, datacenter };
-        let template = |TemplatedPolicy { template, name, datacenters }: &'a TemplatedPolicy| WireTemplatedPolicy {
+        let templates = templates.iter().map(|TemplatedPolicy { template, name, datacenters }| WireTemplatedPolicy {
             template_id: template.id(),
             template_name: template.name(),
             template_variables: template.takes_name().then_some(WireVariables { name }),
             datacenters,
-        };
+        });
 
         Self {
             policies: links(&linked.policies),
             roles: links(&linked.roles),
             service_identities: services.iter().map(service).collect(),
             node_identities: nodes.iter().map(node).collect(),
-            templated_policies: templates.iter().map(template).collect(),
+            templated_policies: templates.collect(),
         }
     }
 }

@@ -46,7 +46,9 @@ pub(super) fn encode_with(
         form => {
             let headers: &[_] = if *form == Form::Kept { CACHE_HIT_HEADERS } else { &[] };
             let mut roots = WireRoots::of(authority, rotation);
-            if let Some(active) = roots.roots.first_mut().filter(|_| intermediates.len() > 0) {
+            if intermediates.len() > 0
+                && let Some(active) = roots.roots.first_mut()
+            {
                 active.intermediate_certs.get_or_insert_default().extend(intermediates);
             }
             Encoded { headers, ..Encoded::json(go::to_vec(&roots, pretty, 2048)) }

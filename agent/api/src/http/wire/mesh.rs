@@ -24,16 +24,7 @@ const TOO_LARGE: &str =
 
 pub(super) fn encode(query: &Query, rows: &MeshRows, encoding: &Encoding, datacenter: &str) -> Encoded {
     let filter = encoding.filter.as_deref();
-    let list = |items: &mut dyn Iterator<Item = String>| {
-        let mut list = "[".to_owned();
-        for item in items {
-            if list != "[" {
-                list.push(',');
-            }
-            list.push_str(&item);
-        }
-        list + "]"
-    };
+    let list = |items: &mut dyn Iterator<Item = String>| format!("[{}]", Vec::from_iter(items).join(","));
     let query = if let Query::Mesh(query) = query { Some(query) } else { None };
 
     let body = match (rows, query) {

@@ -51,7 +51,11 @@ impl<'a> Aggregate<'a> {
     /// `None` if the count is 0, or if a filter hides the name.
     fn of(row: &'a Row<Sample>, telemetry: &Telemetry) -> Option<Self> {
         let Sample { count, sum, squares: _, min, max } = row.value;
-        let name = telemetry.event(row.name).filter(|_| count > 0)?;
+        if count == 0 {
+            return None;
+        }
+
+        let name = telemetry.event(row.name)?;
         let mean = row.value.mean();
         let stddev = row.value.deviation();
         Some(Self { name, count, rate: sum / INTERVAL.as_secs_f64(), sum, min, max, mean, stddev, labels: labels(row) })

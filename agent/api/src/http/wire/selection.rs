@@ -39,7 +39,8 @@ impl Selection<'_> {
         if encoding.form == Form::Absent && may_skip() {
             return Some(Vec::new());
         }
-        let filter = encoding.filter.as_ref().filter(|_| may_skip());
+
+        let filter = if encoding.filter.is_some() && may_skip() { encoding.filter.as_ref() } else { None };
         let meta = match &encoding.form {
             Form::Names { meta } if may_skip() => meta,
             _ => query.node_meta(),
@@ -76,7 +77,11 @@ impl Selection<'_> {
     /// As [`Query::estimate_size`], for a read that takes its nodes from an index.
     pub(crate) fn estimate_indexed_size(self) -> Option<usize> {
         // A summary also reads the links of all gateways.
-        let nodes = self.indexed_nodes().filter(|_| !matches!(self.query, Query::Mesh(_)))?;
+        if matches!(self.query, Query::Mesh(_)) {
+            return None;
+        }
+
+        let nodes = self.indexed_nodes()?;
         // Rows of health repeat the node and its checks for each instance.
         let size = |node: &Arc<str>| 2 * Query::Node { name: node.to_string() }.estimate_size(self.store);
         Some(nodes.iter().map(|node| size(node) + BYTES_PER_LOOKUP).sum())
@@ -99,35 +104,35 @@ impl Selection<'_> {
 
         // An instance in the mesh gets its virtual address later.
         let names_addresses = filter.names_any(&["TaggedAddresses", "ServiceTaggedAddresses"]);
-        let is_undecided =
-            |service: &Service| names_addresses && (service.kind != ServiceKind::Typical || service.connect.native);
-        let keeps_node = |node: &Node| filter.keeps(&WireNode::of(node, datacenter));
-        let keeps_service = |node: &Node, service: &Service| {
-            is_undecided(service) || filter.keeps(&CatalogService::of(node, service, datacenter))
-        };
         let keeps_health = |node: &Node, service: &Service, checks: &[Arc<Check>]| {
-            is_undecided(service)
+            (names_addresses && is_in_mesh(service))
                 || filter.keeps(&HealthEntry::of_rows(node, service, checks, datacenter, query.selects_passing()))
         };
+
         let is_health = query.has_checks()
             || matches!(query, Query::Standings { after: None, .. } | Query::Mesh(MeshQuery::Summary(_)));
+        let is_catalog = matches!(query, Query::ServiceNodes { .. } | Query::Mesh(MeshQuery::Endpoints(_)))
+            || matches!((query, &encoding.form), (Query::Dump { .. }, Form::Names { .. }));
         match query {
             _ if is_health && filter.names_any(&["Checks", "Retained"]) => run(RowFilter::Health(&keeps_health)),
             _ if is_health => run(RowFilter::Instances(&|node, service| keeps_health(node, service, &[]))),
-            Query::ServiceNodes { .. } | Query::Mesh(MeshQuery::Endpoints(_)) => {
-                run(RowFilter::Instances(&keeps_service))
-            }
-            Query::Dump { .. } if matches!(encoding.form, Form::Names { .. }) => {
-                run(RowFilter::Instances(&keeps_service))
-            }
+            _ if is_catalog => run(RowFilter::Instances(&|node, service| {
+                (names_addresses && is_in_mesh(service)) || filter.keeps(&CatalogService::of(node, service, datacenter))
+            })),
             Query::Dump { .. } if filter.names_any(&["Checks", "Services"]) => run(RowFilter::All),
-            Query::Nodes { .. } | Query::Dump { .. } => run(RowFilter::Nodes(&keeps_node)),
+            Query::Nodes { .. } | Query::Dump { .. } => {
+                run(RowFilter::Nodes(&|node| filter.keeps(&WireNode::of(node, datacenter))))
+            }
             Query::HealthChecks { .. } | Query::HealthState { .. } => {
                 run(RowFilter::Checks(&|check| filter.keeps(&WireCheck::from(check))))
             }
             _ => run(RowFilter::All),
         }
     }
+}
+
+fn is_in_mesh(service: &Service) -> bool {
+    service.kind != ServiceKind::Typical || service.connect.native
 }
 
 /// The index for the comparison of a selector with a text.

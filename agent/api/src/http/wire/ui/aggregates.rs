@@ -72,7 +72,8 @@ impl<'a> Aggregates<'a> {
     pub(super) fn link(&mut self, links: &[GatewayService]) {
         for GatewayService { gateway, service, gateway_kind, .. } in links {
             let gateway = folded(&gateway.name).into_owned();
-            if let Some(aggregate) = self.0.get_mut(&gateway).filter(|_| gateway_kind == Kind::IngressGateway.as_str())
+            if gateway_kind == Kind::IngressGateway.as_str()
+                && let Some(aggregate) = self.0.get_mut(&gateway)
             {
                 aggregate.upstreams.insert(folded(&service.name).into_owned());
             }
@@ -117,11 +118,8 @@ impl<'a> Aggregates<'a> {
             Neighbour::of(aggregate, dependency_source(own?, name)?, Intention::between(service, &aggregate.name, mesh))
         });
         let downstreams = self.0.values().filter_map(|aggregate| {
-            Neighbour::of(
-                aggregate,
-                dependency_source(aggregate, key)?,
-                Intention::between(&aggregate.name, service, mesh),
-            )
+            let source = dependency_source(aggregate, key)?;
+            Neighbour::of(aggregate, source, Intention::between(&aggregate.name, service, mesh))
         });
 
         Topology {
