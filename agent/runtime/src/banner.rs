@@ -30,7 +30,9 @@ pub(crate) fn banner(resolved: &Resolved, node_id: uuid::Uuid) -> String {
     if !resolved.addresses.https.is_empty() {
         line("HTTPS", &list(&resolved.addresses.https));
     }
-    if let Some(HttpAddr::Tcp(address)) = resolved.addresses.http.first().filter(|_| resolved.ui.enabled) {
+    if resolved.ui.enabled
+        && let Some(HttpAddr::Tcp(address)) = resolved.addresses.http.first()
+    {
         line("Web UI", &format!("http://{}{}", local(*address), resolved.ui.path));
     }
     line("DNS", &list(&resolved.addresses.dns));
@@ -43,10 +45,8 @@ pub(crate) fn banner(resolved: &Resolved, node_id: uuid::Uuid) -> String {
         line("Data", &path.display().to_string());
     }
     if !resolved.config_paths.is_empty() {
-        line(
-            "Config",
-            &resolved.config_paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", "),
-        );
+        let paths: Vec<_> = resolved.config_paths.iter().map(|path| path.display().to_string()).collect();
+        line("Config", &paths.join(", "));
     }
 
     line("Log level", resolved.log.level.name());

@@ -100,7 +100,9 @@ async fn retry_until_success<T>(
         };
 
         // No port is open yet, so `doctor` can learn the reason only from the data directory.
-        if let Some(dir) = config.data_dir.clone().filter(|_| problem != saved) {
+        if problem != saved
+            && let Some(dir) = config.data_dir.clone()
+        {
             let condition =
                 Condition::new(ConditionKind::Enrolment, format!("at its last attempt, it was {subject}: {problem}"));
             let _is_logged_anyway = tokio::task::spawn_blocking(move || conditions::save(&dir, vec![condition])).await;

@@ -44,7 +44,9 @@ impl<'a> AuditRecord<'a> {
         }
 
         let token_accepted = matches!(reply.status, 200 | 404 | 409) || reply.header(MISSING_RULE).is_some();
-        if let Some(secret) = self.unresolved.as_ref().filter(|_| self.is_forwardable && token_accepted)
+        if self.is_forwardable
+            && token_accepted
+            && let Some(secret) = &self.unresolved
             && let Some(caller) = Box::pin(authorize::identify_at_leader(self.host, secret)).await
         {
             self.line.identify(&caller);

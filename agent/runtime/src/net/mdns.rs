@@ -125,12 +125,12 @@ impl MdnsDiscovery {
         if !facts.config.bootstrap {
             found.retain(|address| *address != own);
         }
-        match found.is_empty() {
-            true => {
-                Err(mdns_sd::Error::Msg("no other agent of this datacenter answers in the local network".to_owned()))
-            }
-            false => Ok(found),
+        if found.is_empty() {
+            return Err(mdns_sd::Error::Msg(
+                "no other agent of this datacenter answers in the local network".to_owned(),
+            ));
         }
+        Ok(found)
     }
 }
 

@@ -164,25 +164,27 @@ fn memory(text: &str) -> Value {
 
 /// One object for each processor. Lines are `name : value`, with a blank line between processors.
 fn processors(text: &str) -> Value {
-    let processor = |block: &str| {
-        let fields: BTreeMap<&str, &str> = block
-            .lines()
-            .filter_map(|line| line.split_once(':'))
-            .map(|(name, value)| (name.trim(), value.trim()))
-            .collect();
-        let text = |name: &str| fields.get(name).copied().unwrap_or_default();
-        let number = |name: &str| text(name).split_whitespace().next().and_then(|word| word.parse::<f64>().ok());
-        let whole = |name: &str| number(name).unwrap_or_default() as i64;
-        let flags: Vec<&str> = text("flags").split_whitespace().chain(text("Features").split_whitespace()).collect();
-        let cpu = number("processor")? as i64;
-        Some(json!({
-            "cpu": cpu, "vendorId": text("vendor_id"), "family": text("cpu family"), "model": text("model"),
-            "stepping": whole("stepping"), "physicalId": text("physical id"), "coreId": text("core id"), "cores": 1,
-            "modelName": text("model name"), "mhz": number("cpu MHz").unwrap_or_default(),
-            "cacheSize": whole("cache size"), "flags": flags, "microcode": text("microcode"),
-        }))
-    };
     text.split("\n\n").filter_map(processor).collect()
+}
+
+fn processor(block: &str) -> Option<Value> {
+    let fields: BTreeMap<&str, &str> = block
+        .lines()
+        .filter_map(|line| line.split_once(':'))
+        .map(|(name, value)| (name.trim(), value.trim()))
+        .collect();
+    let text = |name: &str| fields.get(name).copied().unwrap_or_default();
+    let number = |name: &str| text(name).split_whitespace().next().and_then(|word| word.parse::<f64>().ok());
+
+    let flags: Vec<&str> = text("flags").split_whitespace().chain(text("Features").split_whitespace()).collect();
+    let cpu = number("processor")? as i64;
+    Some(json!({
+        "cpu": cpu, "vendorId": text("vendor_id"), "family": text("cpu family"), "model": text("model"),
+        "stepping": number("stepping").unwrap_or_default() as i64, "physicalId": text("physical id"),
+        "coreId": text("core id"), "cores": 1, "modelName": text("model name"),
+        "mhz": number("cpu MHz").unwrap_or_default(), "cacheSize": number("cache size").unwrap_or_default() as i64,
+        "flags": flags, "microcode": text("microcode"),
+    }))
 }
 
 fn disk(path: &str) -> Result<Value, FileError> {

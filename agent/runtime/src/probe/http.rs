@@ -250,7 +250,7 @@ impl Execution<'_> {
 
             let mut request = probe.request(&url, &method, &headers)?;
             // The credentials in a URL are for its own port.
-            let inherited = || basic_credentials(&first).filter(|_| first.origin() == url.origin());
+            let inherited = || if first.origin() == url.origin() { basic_credentials(&first) } else { None };
             if let Some(credentials) = basic_credentials(&url).or_else(inherited) {
                 request.headers_mut().entry(AUTHORIZATION).or_insert(credentials);
             }
@@ -280,9 +280,9 @@ impl Execution<'_> {
 }
 
 async fn receive(response: Response<Incoming>, url: &Url, probe: &HttpProbe<'_>) -> Step {
-    match Redirect::of(url, &response).filter(|_| probe.follow_redirects) {
-        Some(redirect) => Step::Redirect(redirect),
-        None => Step::Done(read_outcome(response, probe).await),
+    match Redirect::of(url, &response) {
+        Some(redirect) if probe.follow_redirects => Step::Redirect(redirect),
+        _ => Step::Done(read_outcome(response, probe).await),
     }
 }
 
@@ -295,7 +295,7 @@ async fn read_outcome(mut response: Response<Incoming>, probe: &HttpProbe<'_>) -
     };
 
     let mut body = Tail::new(probe.output_max);
-    let pattern = probe.matcher.filter(|_| code.is_success());
+    let pattern = if code.is_success() { probe.matcher } else { None };
     let mut start = Vec::new();
     let rest = async {
         let mut size = 0;

@@ -263,43 +263,31 @@ impl Execution<'_> {
                 Box::pin(script::run(&args, timeout, output_max, stopped, self.shared.original_limits)).await
             }
             Probe::WindowsService { name, timeout } => {
-                let on_timeout = || timed_out("the service's state", timeout);
-                run_with_timeout(timeout, on_timeout, stopped, windows_service(name)).await
+                let check = windows_service(name);
+                run_with_timeout(timeout, || timed_out("the service's state", timeout), stopped, check).await
             }
             Probe::Tcp { address, tls, timeout, .. } => {
-                let on_timeout = || timed_out(&format!("dial tcp {address}"), timeout);
-                run_with_timeout(timeout, on_timeout, stopped, self.check_tcp(&address, tls, timeout)).await
+                let check = self.check_tcp(&address, tls, timeout);
+                run_with_timeout(timeout, || timed_out(&format!("dial tcp {address}"), timeout), stopped, check).await
             }
             Probe::Invalid(cause) => Outcome::Failed(cause),
             Probe::Ping { host, timeout } => {
                 run_with_timeout(timeout, || timed_out("ping", timeout), stopped, self.ping(&host, timeout / 2)).await
             }
             Probe::Grpc { address, service, tls, timeout } => {
-                let on_timeout = || timed_out(&format!("gRPC check {address}"), timeout);
-                run_with_timeout(
-                    timeout,
-                    on_timeout,
-                    stopped,
-                    self.check_grpc(&address, &service, tls.as_ref(), timeout / 2),
-                )
-                .await
+                let check = self.check_grpc(&address, &service, tls.as_ref(), timeout / 2);
+                run_with_timeout(timeout, || timed_out(&format!("gRPC check {address}"), timeout), stopped, check).await
             }
             Probe::Docker { container, args, timeout, output_max } => {
                 let on_timeout = || Outcome::TimedOut { output: CapturedOutput::default() };
-                run_with_timeout(
-                    timeout,
-                    on_timeout,
-                    stopped,
-                    docker::run(&self.shared.docker, &crate::net::docker::host(), &container, &args, output_max),
-                )
-                .await
-                // It connects to Docker, and not to the instance.
-                .with_contact(None)
+                let host = crate::net::docker::host();
+                let check = docker::run(&self.shared.docker, &host, &container, &args, output_max);
+                // The probe connects to Docker, and not to the instance.
+                run_with_timeout(timeout, on_timeout, stopped, check).await.with_contact(None)
             }
             Probe::H2ping { address, tls, timeout } => {
-                let on_timeout = || timed_out("HTTP2 ping failed", timeout);
-                run_with_timeout(timeout, on_timeout, stopped, self.ping_http2(&address, tls.as_ref(), timeout / 2))
-                    .await
+                let check = self.ping_http2(&address, tls.as_ref(), timeout / 2);
+                run_with_timeout(timeout, || timed_out("HTTP2 ping failed", timeout), stopped, check).await
             }
             // It needs no socket of its own: `EffectRunner` reads the catalog.
             Probe::Alias { .. } => Outcome::Stopped,

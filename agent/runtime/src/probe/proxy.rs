@@ -69,7 +69,7 @@ impl Proxies {
         let port = url.port_or_known_default();
         let is_loopback = host == "localhost" || address.is_some_and(|address| address.is_loopback());
         let direct = is_loopback || self.exceptions.iter().any(|exception| exception.covers(host, address, port));
-        proxy.clone().filter(|_| !direct)
+        if direct { None } else { proxy.clone() }
     }
 }
 
@@ -136,7 +136,7 @@ impl Service<Uri> for Connector {
 fn proxy(text: &str) -> Option<Url> {
     let text = &*lictor_config::dial::with_host(text);
     let whole = Url::parse(text).ok().filter(Url::has_host);
-    whole.or_else(|| Url::parse(&format!("http://{text}")).ok().filter(|_| !text.is_empty()))
+    whole.or_else(|| Url::parse(&format!("http://{text}")).ok())
 }
 
 impl Exception {

@@ -152,6 +152,7 @@ impl Execution<'_> {
             (false, true) => ServerTrust::System,
             (false, false) => ServerTrust::Named(TrustStore::new(&authorities)),
         };
-        client::config(trust, identity.filter(|_| self.monitor.is_none()), protocols)
+        let identity = if self.monitor.is_none() { identity } else { None };
+        client::config(trust, identity, protocols)
     }
 }

@@ -71,8 +71,9 @@ impl ConsulTransport {
             .header("x-consul-token", &call.token);
         // A URL resolves `..`, with which a key could select another endpoint.
         let is_unchanged = percent_decode_str(url.path()).eq(percent_decode_str(&call.path));
-        let Some(request) = request.body(call.body.clone()).ok().filter(|_| is_unchanged) else {
-            return Ok(Reply::text(400, "this path or token cannot be passed to Consul"));
+        let request = match request.body(call.body.clone()) {
+            Ok(request) if is_unchanged => request,
+            _ => return Ok(Reply::text(400, "this path or token cannot be passed to Consul")),
         };
 
         let response = client.send(request, LIMITS).await.map_err(|error| {

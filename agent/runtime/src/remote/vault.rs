@@ -49,7 +49,9 @@ fn tls(
 async fn exchange(server: &VaultServer, request: VaultRequest<'_>) -> Result<(u16, Bytes), BoxError> {
     let url = Url::parse(&format!("{}/v1/{}", server.address, request.path))?;
     let mut response = send(server, url.clone(), &request).await?;
-    if let Some(location) = response.headers().get(header::LOCATION).filter(|_| response.status().is_redirection()) {
+    if response.status().is_redirection()
+        && let Some(location) = response.headers().get(header::LOCATION)
+    {
         response = send(server, redirect_target(&url, location.to_str()?)?, &request).await?;
     }
     Ok((response.status().as_u16(), response.into_body()))

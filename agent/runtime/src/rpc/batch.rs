@@ -109,11 +109,8 @@ impl Client {
             let mut frames = FrameReader::new(body?, CALL_MAX);
             while let Some(frame) = frames.next().await.or(Err(RpcError::Lost))? {
                 let caller = frame.first().and_then(|position| lock(callers).get_mut(usize::from(*position))?.take());
-                let _ = caller.ok_or(RpcError::Lost)?.send(Ok(RpcResponse {
-                    leader,
-                    retry_after,
-                    body: Ok(frame.slice(1..)),
-                }));
+                let caller = caller.ok_or(RpcError::Lost)?;
+                let _ = caller.send(Ok(RpcResponse { leader, retry_after, body: Ok(frame.slice(1..)) }));
             }
             Ok(())
         };

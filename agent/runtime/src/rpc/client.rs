@@ -228,8 +228,9 @@ impl Client {
     ) -> Result<ServerConnection, Failed> {
         let (mut sender, tls_failure) =
             self.open(kind, key, |timeout| self.tls.connect_local(self.source, to, false, timeout)).await?;
-        let lineage =
-            self.state.get().filter(|_| self.engine().is_none()).and_then(|state| state.servers().lock().lineage());
+
+        let state = if self.engine().is_none() { self.state.get() } else { None };
+        let lineage = state.and_then(|state| state.servers().lock().lineage());
         let hello = || {
             let mut hello = request("/hello", full(rpc::encode(&self.hello())));
             if let Some(lineage) = lineage.and_then(|lineage| lineage.to_string().try_into().ok()) {
@@ -362,14 +363,14 @@ impl Client {
 
         let tls_failure = TlsFailure::default();
         let observer = self.state.get().cloned().zip(key);
+        let stream = RevocableStream { stream, permit, observer, tls_failure: Arc::clone(&tls_failure) };
+
+        let ping_timeout =
+            if kind.is_remote() { REMOTE_PING_TIMEOUT } else { KEEP_ALIVE + self.timeout_extension(kind) };
         let handshake = hyper::client::conn::http2::Builder::new(task::Executor)
             .timer(TokioTimer::new())
             .keep_alive_interval(if kind == ConnectionKind::Shared { OWN_KEEP_ALIVE } else { KEEP_ALIVE })
-            .keep_alive_timeout(if kind.is_remote() {
-                REMOTE_PING_TIMEOUT
-            } else {
-                KEEP_ALIVE + self.timeout_extension(kind)
-            })
+            .keep_alive_timeout(ping_timeout)
             // The many idle connections of client agents are left to TCP, whose probes wake no process.
             .keep_alive_while_idle(self.engine().is_some())
             .initial_stream_window_size(STREAM_WINDOW)
@@ -378,12 +379,7 @@ impl Client {
             // Many callers may give up at once; responses that still arrive for them are no fault of the server.
             .max_concurrent_reset_streams(CALLS_MAX)
             .max_local_error_reset_streams(None)
-            .handshake(TokioIo::new(RevocableStream {
-                stream,
-                permit,
-                observer,
-                tls_failure: Arc::clone(&tls_failure),
-            }))
+            .handshake(TokioIo::new(stream))
             .await;
 
         let Ok((sender, connection)) = handshake else { return Err(Failed::NotSent) };

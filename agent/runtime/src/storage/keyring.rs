@@ -101,7 +101,10 @@ pub(crate) fn load(config: &Resolved) -> Result<Vec<Key>, KeyringFileError> {
 /// The keys that an agent would start with. Nothing is written or logged.
 pub fn peek(config: &Resolved) -> Result<Vec<Key>, KeyringFileError> {
     let configured: Vec<Key> = config.encrypt.iter().cloned().collect();
-    let Some(dir) = config.data_dir.as_ref().filter(|_| !config.disable_keyring_file) else { return Ok(configured) };
+    let dir = match &config.data_dir {
+        Some(dir) if !config.disable_keyring_file => dir,
+        _ => return Ok(configured),
+    };
 
     match read(dir)? {
         changed if !changed.is_empty() => Ok(changed),

@@ -123,10 +123,8 @@ fn set_remains_aside(database: &Path, can_join: bool) -> Result<(), OpenError> {
         return Ok(());
     }
     if !can_join {
-        return Err(OpenError::Damaged {
-            path: DisplayPath(database.to_owned()),
-            what: "it is missing or empty".to_owned(),
-        });
+        let what = "it is missing or empty".to_owned();
+        return Err(OpenError::Damaged { path: DisplayPath(database.to_owned()), what });
     }
 
     let count = segments.set_aside()?;

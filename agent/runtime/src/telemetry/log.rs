@@ -105,10 +105,10 @@ fn start_on(stream: BoxMakeWriter, config: &LogConfig) -> Result<LogHandle, LogE
         // Fails only when there is no subscriber.
         let _ = handle.reload(level.map_or_else(Targets::new, targets));
     }));
+    let monitor_layer = MonitorLayer(Arc::clone(&monitor));
 
     let lines = tracing_subscriber::fmt::layer().log_internal_errors(false);
     let lines = lines.event_format(LineFormat { json }).with_writer(writer);
-    let monitor_layer = MonitorLayer(Arc::clone(&monitor));
     let (output_filter, output_handle) = reload::Layer::new(targets(level));
 
     let syslog = config.syslog.map(|syslog| syslog::Sender::new(Path::new(syslog::SOCKET), syslog)).transpose();

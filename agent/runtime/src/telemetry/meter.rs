@@ -403,8 +403,8 @@ impl Meter {
         let Context { view, local, facts, now, .. } = context;
         let datacenter = |row: Row<f64>| row.with("datacenter", facts.config.datacenter.as_str());
         let alive = |role: &str| {
-            let of = |member: &&lictor_gossip::Member| member.tags.get("role").is_some_and(|known| known == role);
-            local.members.iter().filter(|member| member.status == MemberStatus::Alive).filter(of).count()
+            let members = local.members.iter().filter(|member| member.status == MemberStatus::Alive);
+            members.filter(|member| member.tags.get("role").is_some_and(|known| known == role)).count()
         };
 
         let mut gauges = vec![
@@ -430,11 +430,12 @@ impl Meter {
         gauges.extend(busiest.map(|(client, queries)| {
             Row::new("lictor.dns.clients", queries as f64).with("client", client.to_string())
         }));
-        let expires_in = self.tls.get().and_then(|tls| tls.expires_in());
-        gauges.extend(expires_in.map(|seconds| Row::new("agent.tls.cert.expiry", seconds as f64)));
-        let expires_in = self.tls.get().and_then(|tls| tls.authority_expires_in());
-        gauges.extend(expires_in.map(|seconds| Row::new("lictor.tls.ca.expiry", seconds as f64)));
-        gauges.extend(self.tls.get().map(|tls| Row::new("lictor.tls.expiring", tls.count_expiring() as f64)));
+
+        if let Some(tls) = self.tls.get() {
+            gauges.extend(tls.expires_in().map(|seconds| Row::new("agent.tls.cert.expiry", seconds as f64)));
+            gauges.extend(tls.authority_expires_in().map(|seconds| Row::new("lictor.tls.ca.expiry", seconds as f64)));
+            gauges.push(Row::new("lictor.tls.expiring", tls.count_expiring() as f64));
+        }
 
         let backup_age = lock(&self.backup_ms).map(|saved_ms| clock::unix_ms().saturating_sub(saved_ms) / 1000);
         gauges.extend(backup_age.map(|seconds| Row::new("lictor.backup.age", seconds as f64)));
@@ -452,12 +453,9 @@ impl Meter {
 
         if facts.config.server {
             let usage = Usage::from(&view.store);
-            let of_mesh = usage.connect_service_instances.by_kind().into_iter();
-            gauges.extend(
-                of_mesh.map(|(kind, count)| {
-                    datacenter(Row::new("state.connect_instances", count as f64)).with("kind", kind)
-                }),
-            );
+            for (kind, count) in usage.connect_service_instances.by_kind() {
+                gauges.push(datacenter(Row::new("state.connect_instances", count as f64)).with("kind", kind));
+            }
             let billable = usage.billable_service_instances as f64;
             gauges.push(datacenter(Row::new("state.billable_service_instances", billable)));
 

@@ -186,16 +186,14 @@ impl Server {
     fn stream(&self, request: Request<Incoming>, connection: Arc<Connection>, permit: OwnedSemaphorePermit) -> Body {
         let token = request.headers().get("x-consul-token").map_or(&[][..], HeaderValue::as_bytes);
         let token = String::from_utf8_lossy(token).into_owned().into();
+        let is_delta = request.uri().path().ends_with(DELTA);
+        let body = request.into_body();
+
         let watches = Arc::clone(&self.watches);
-        let stream = if request.uri().path().ends_with(DELTA) {
-            Protocol::Delta(Box::new(XdsStream::new(watches, token, request.into_body())))
+        let stream = if is_delta {
+            Protocol::Delta(Box::new(XdsStream::new(watches, token, body)))
         } else {
-            Protocol::StateOfTheWorld(Box::new(DiscoveryStream::new(
-                watches,
-                Arc::clone(&self.dns),
-                token,
-                request.into_body(),
-            )))
+            Protocol::StateOfTheWorld(Box::new(DiscoveryStream::new(watches, Arc::clone(&self.dns), token, body)))
         };
 
         // hyper polls the body only while the proxy reads it, and drops it when the proxy is gone.

@@ -118,7 +118,7 @@ impl DiscoveryStream {
     fn update(&mut self, name: &str, endpoints: Option<Endpoints>) {
         let may_be_older = self.session.is_resumed(name) && self.watches.dispatcher.is_behind_others();
         self.has_withheld |= may_be_older;
-        self.session.update(name, endpoints.filter(|_| !may_be_older));
+        self.session.update(name, if may_be_older { None } else { endpoints });
     }
 
     async fn receive(&mut self, bytes: &[u8]) -> Result<(), Status> {

@@ -286,8 +286,9 @@ impl XdsStream {
         };
         let known = self.snapshot.as_ref().map(|snapshot| snapshot.registration.identity().to_owned());
         // Envoy reconnects. A stream that waited would hold memory for a caller without any permission.
-        let unknown = || Status::new(Code::NotFound, format!("no proxy {id:?} is registered with this agent"));
-        let service = known.or_else(registered).ok_or_else(unknown)?;
+        let Some(service) = known.or_else(registered) else {
+            return Err(Status::new(Code::NotFound, format!("no proxy {id:?} is registered with this agent")));
+        };
 
         let may_write = |service: &str| caller.may.ask(Access::Write, Resource::Service, service);
         if let Some(Role::Terminating(services)) = self.snapshot.as_ref().map(|snapshot| &snapshot.role) {

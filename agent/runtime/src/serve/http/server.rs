@@ -278,10 +278,8 @@ async fn serve_request(request: Request<Incoming>, connection: &Connection) -> H
         }
     }
     if !facts.config.ui.enabled && matches!(head.uri.path(), "/ui" | "/ui/") && origin::is_browser(&head.headers) {
-        return refuse(Reply::text(
-            404,
-            "The web UI is disabled. Set ui_config.enabled = true, and restart the agent.\n",
-        ));
+        let text = "The web UI is disabled. Set ui_config.enabled = true, and restart the agent.\n";
+        return refuse(Reply::text(404, text));
     }
 
     let Some(mut call) = call(&head, source) else { return refuse(answer::bad_query()) };

@@ -180,7 +180,7 @@ async fn connection(
     let caller = PeerConnection::new(session.peer(), session.security());
     let streams_max = if caller.peer == Peer::Unverified { UNVERIFIED_STREAMS_MAX } else { STREAMS_MAX };
     let is_client = matches!(caller.peer, Peer::Agent(_) | Peer::Client);
-    if let Some(socket) = socket.load().as_ref().filter(|_| is_client) {
+    if is_client && let Some(socket) = socket.load().as_ref() {
         // The reset of a connection that an agent has given up may be lost, and its writes arrive while this end is open.
         let _ = keep_alive(socket, KEEP_ALIVE, Duration::from_secs(2), 5);
     }

@@ -85,7 +85,10 @@ impl Slot {
 /// dials again at once.
 pub(super) fn refuse(stream: TcpStream) {
     static REFUSED: Semaphore = Semaphore::const_new(REFUSED_MAX);
-    let Some(permit) = REFUSED.try_acquire().ok().filter(|_| !open_files::is_reserved(&stream)) else { return };
+    let Ok(permit) = REFUSED.try_acquire() else { return };
+    if open_files::is_reserved(&stream) {
+        return;
+    }
 
     task::spawn(async move {
         for _ in 0..REFUSAL_SECONDS {
