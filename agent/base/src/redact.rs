@@ -12,7 +12,7 @@ pub fn url(url: &str) -> String {
     // An unescaped delimiter in a password ends the authority early, with a port that is no number.
     let cut_short =
         !authority.starts_with('[') && authority.split_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_err());
-    let end = authority.rfind('@').or_else(|| rest.rfind('@').filter(|_| cut_short));
+    let end = authority.rfind('@').or_else(|| if cut_short { rest.rfind('@') } else { None });
 
     let is_http = url.starts_with("http");
     match (authority.find(':'), end) {
@@ -43,7 +43,7 @@ pub fn join_entry(entry: &str) -> String {
     // After a quote or a detached `=`, a word may be part of a value.
     let mut ambiguous = false;
     let arguments = entry.split_whitespace().map(|word| {
-        let argument = word.split_once('=').filter(|_| !ambiguous);
+        let argument = if ambiguous { None } else { word.split_once('=') };
         ambiguous |= word.contains(['"', '\'', '\\']) || argument.is_none_or(|(_, value)| value.is_empty());
         match argument {
             Some((name, _)) if PUBLIC_ARGUMENTS.contains(&name) => word.to_owned(),

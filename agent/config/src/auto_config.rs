@@ -34,26 +34,29 @@ pub struct Introduction {
     pub servers: Vec<String>,
 }
 
-const STATIC: &str = "auto_config.authorization.static";
+fn static_path(key: &str) -> String {
+    format!("auto_config.authorization.static.{key}")
+}
 
 fn authorization(settings: &Settings<'_>) -> Authorization {
-    let text = |key: &str| settings.text(&format!("{STATIC}.{key}")).unwrap_or_default().to_owned();
-    let texts = |key: &str| settings.texts(&format!("{STATIC}.{key}"));
-    let map = |key: &str| settings.map(&format!("{STATIC}.{key}"));
+    let text = |key: &str| settings.text(&static_path(key)).unwrap_or_default().to_owned();
     let nanos = |key: &str| {
-        let span = settings.duration(&format!("{STATIC}.{key}"), std::time::Duration::ZERO);
+        let span = settings.duration(&static_path(key), std::time::Duration::ZERO);
         i64::try_from(span.as_nanos()).unwrap_or(i64::MAX)
     };
+
     let trust = json!({
-        "JWTValidationPubKeys": texts("jwt_validation_pub_keys"), "JWTSupportedAlgs": texts("jwt_supported_algs"),
+        "JWTValidationPubKeys": settings.texts(&static_path("jwt_validation_pub_keys")),
+        "JWTSupportedAlgs": settings.texts(&static_path("jwt_supported_algs")),
         "JWKSURL": text("jwks_url"), "JWKSCACert": text("jwks_ca_cert"),
         "OIDCDiscoveryURL": text("oidc_discovery_url"), "OIDCDiscoveryCACert": text("oidc_discovery_ca_cert"),
-        "BoundIssuer": text("bound_issuer"), "BoundAudiences": texts("bound_audiences"),
-        "ClaimMappings": map("claim_mappings"), "ListClaimMappings": map("list_claim_mappings"),
+        "BoundIssuer": text("bound_issuer"), "BoundAudiences": settings.texts(&static_path("bound_audiences")),
+        "ClaimMappings": settings.map(&static_path("claim_mappings")),
+        "ListClaimMappings": settings.map(&static_path("list_claim_mappings")),
         "ExpirationLeeway": nanos("expiration_leeway"), "NotBeforeLeeway": nanos("not_before_leeway"),
         "ClockSkewLeeway": nanos("clock_skew_leeway"),
     });
-    Authorization { trust, assertions: texts("claim_assertions") }
+    Authorization { trust, assertions: settings.texts(&static_path("claim_assertions")) }
 }
 
 pub(super) fn read(settings: &Settings<'_>, server: bool) -> Result<AutoConfig, ConfigError> {

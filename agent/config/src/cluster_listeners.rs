@@ -22,18 +22,17 @@ impl ClusterListeners {
     ) -> Result<Self, ConfigError> {
         // Mistakes in these are reported where they are read.
         let advertised = |path: &str| settings.address(host, path).ok().flatten().filter(|ip| !ip.is_unspecified());
-        let is_listed = |ip: &IpAddr| host.interfaces.iter().any(|interface| interface.ip() == *ip);
-        let is_own = |ip: &IpAddr| ip.is_loopback() || is_listed(ip);
 
         let loopback = [IpAddr::from(Ipv4Addr::LOCALHOST), Ipv6Addr::LOCALHOST.into()];
-        let loopback = loopback.into_iter().filter(|ip| is_listed(ip) && (ip.is_ipv4() || bind.is_ipv6()));
+        let loopback = loopback.into_iter().filter(|ip| is_listed(host, *ip) && (ip.is_ipv4() || bind.is_ipv6()));
         let listeners = |needed: &[IpAddr]| {
             // Behind NAT, it is not known at which address the others arrive.
-            if settings.text("bind_addr").is_some() || !needed.iter().all(is_own) {
+            if settings.text("bind_addr").is_some() || !needed.iter().all(|ip| is_own(host, *ip)) {
                 return vec![bind];
             }
-            let optional =
-                ["advertise_addr_ipv4", "advertise_addr_ipv6"].into_iter().filter_map(advertised).filter(is_own);
+
+            let optional = ["advertise_addr_ipv4", "advertise_addr_ipv6"].into_iter().filter_map(advertised);
+            let optional = optional.filter(|ip| is_own(host, *ip));
             let mut addresses = Vec::new();
             for ip in needed.iter().copied().chain(optional).chain(loopback.clone()) {
                 if !addresses.contains(&ip) {
@@ -51,6 +50,14 @@ impl ClusterListeners {
             rpc,
         })
     }
+}
+
+fn is_listed(host: &Host, ip: IpAddr) -> bool {
+    host.interfaces.iter().any(|interface| interface.ip() == ip)
+}
+
+fn is_own(host: &Host, ip: IpAddr) -> bool {
+    ip.is_loopback() || is_listed(host, ip)
 }
 
 #[cfg(test)]

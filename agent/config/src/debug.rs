@@ -213,7 +213,6 @@ fn identity(r: &Resolved) -> Value {
 }
 
 fn addresses(r: &Resolved) -> Value {
-    let tcp = |address: SocketAddr| format!("tcp://{address}");
     let port = |port: Option<u16>| port.map_or(-1, i32::from);
     let advertised = |port: u16| SocketAddr::new(r.addresses.advertise, port);
     let http = r.addresses.http.iter().map(|address| match address {
@@ -242,6 +241,10 @@ fn addresses(r: &Resolved) -> Value {
         "GRPCPort": port(r.ports.grpc), "GRPCTLSPort": port(r.ports.grpc_tls), "ServerPort": r.ports.server,
         "SerfPortLAN": r.ports.serf_lan, "SerfPortWAN": port(r.ports.serf_wan),
     })
+}
+
+fn tcp(address: SocketAddr) -> String {
+    format!("tcp://{address}")
 }
 
 fn behaviour(r: &Resolved) -> Value {

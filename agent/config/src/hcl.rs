@@ -110,6 +110,10 @@ struct OffsetError {
     message: String,
 }
 
+fn error_at<T>(at: usize, message: impl Into<String>) -> Result<T, OffsetError> {
+    Err(OffsetError { at, message: message.into() })
+}
+
 struct Parser<'a, 'b> {
     text: &'a str,
     at: usize,
@@ -123,7 +127,7 @@ struct Parser<'a, 'b> {
 
 impl<'a> Parser<'a, '_> {
     fn error<T>(&self, message: impl Into<String>) -> Result<T, OffsetError> {
-        Err(OffsetError { at: self.at, message: message.into() })
+        error_at(self.at, message)
     }
 
     fn count(&mut self, containers: usize) -> Result<(), OffsetError> {
@@ -289,10 +293,7 @@ impl<'a> Parser<'a, '_> {
                     "true" => Ok(Value::Bool(true)),
                     "false" => Ok(Value::Bool(false)),
                     "null" => Ok(Value::Null),
-                    word => Err(OffsetError {
-                        at: start,
-                        message: format!("{word} is not a value; a text is written \"{word}\""),
-                    }),
+                    word => error_at(start, format!("{word} is not a value; a text is written \"{word}\"")),
                 }
             }
             Some(c) => self.error(format!("expected a value, found '{}'", c.escape_debug())),
@@ -361,19 +362,11 @@ impl<'a> Parser<'a, '_> {
         loop {
             let here = self.at;
             let Some(c) = self.next() else {
-                return Err(OffsetError {
-                    at: start,
-                    message: "this text has no end; a closing \" is missing".to_owned(),
-                });
+                return error_at(start, "this text has no end; a closing \" is missing");
             };
             match c {
                 '"' if braces == 0 => return Ok(out),
-                '\n' if braces == 0 => {
-                    return Err(OffsetError {
-                        at: start,
-                        message: "this text does not end on its line; use <<EOF".to_owned(),
-                    });
-                }
+                '\n' if braces == 0 => return error_at(start, "this text does not end on its line; use <<EOF"),
                 '\\' if braces == 0 => out.push(self.escape(here)?),
                 '{' if braces > 0 || out.ends_with('$') => {
                     braces += 1;
@@ -434,19 +427,13 @@ impl<'a> Parser<'a, '_> {
         let mark = self.take_while(|c| c.is_alphanumeric() || c == '_');
         self.take('\r');
         if mark.is_empty() || !self.take('\n') {
-            return Err(OffsetError {
-                at: start,
-                message: "a text of several lines begins with <<EOF and a new line".to_owned(),
-            });
+            return error_at(start, "a text of several lines begins with <<EOF and a new line");
         }
 
         let mut lines = Vec::new();
         loop {
             if self.rest().is_empty() {
-                return Err(OffsetError {
-                    at: start,
-                    message: format!("this text has no end; a line {mark} is missing"),
-                });
+                return error_at(start, format!("this text has no end; a line {mark} is missing"));
             }
             let line = self.take_while(|c| c != '\n');
             let line = line.strip_suffix('\r').unwrap_or(line);
@@ -463,11 +450,7 @@ impl<'a> Parser<'a, '_> {
         } else {
             0
         };
-        let text = lines.iter().fold(String::new(), |mut text, line| {
-            text.push_str(line.get(margin..).unwrap_or_default());
-            text.push('\n');
-            text
-        });
+        let text = lines.iter().flat_map(|line| [line.get(margin..).unwrap_or_default(), "\n"]).collect();
         Ok(Value::String(text))
     }
 }

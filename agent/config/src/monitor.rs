@@ -25,9 +25,11 @@ pub struct MonitorConfig {
 impl MonitorConfig {
     pub(crate) fn read(settings: &Settings<'_>) -> Result<Self, ConfigError> {
         let help = r#"is not a network with optional ports; write "10.2.0.0/16", "10.2.0.7:5432", "[fd00::7]" or "fd00::/64:8000-8999""#;
-        let entry = |text: &String| {
-            parse(text).map_or_else(|| settings.refuse("monitor.allow", format!("{text:?} {help}")), Ok)
-        };
+        let allow = settings
+            .texts("monitor.allow")
+            .into_iter()
+            .map(|text| parse(&text).map_or_else(|| settings.refuse("monitor.allow", format!("{text:?} {help}")), Ok));
+
         let login = |url: &String| match Database::parse(url) {
             Ok(Some(login)) if login.has_password() || login.is_mysql() => Ok(login),
             _ => settings.refuse(
@@ -38,7 +40,7 @@ impl MonitorConfig {
 
         let threshold = |key| settings.number(key, 0, 0, THRESHOLD_MAX).map(|count| count as u32);
         Ok(Self {
-            allow: settings.texts("monitor.allow").iter().map(entry).collect::<Result<_, _>>()?,
+            allow: allow.collect::<Result<_, _>>()?,
             logins: settings.texts("monitor.logins").iter().map(login).collect::<Result<_, _>>()?,
             token: settings.secret(&["acl.tokens.monitor"]),
             thresholds: (threshold("monitor.passing_threshold")?, threshold("monitor.critical_threshold")?),
@@ -109,7 +111,9 @@ fn parse(text: &str) -> Option<(IpNet, RangeInclusive<u16>)> {
         let text = text.replace(['[', ']'], "");
         text.parse().ok().or_else(|| Some(IpNet::from(text.parse::<IpAddr>().ok()?.to_canonical())))
     };
-    if let Some(network) = network(text).filter(|_| !text.contains("]:")) {
+    if !text.contains("]:")
+        && let Some(network) = network(text)
+    {
         return Some((network, 1..=u16::MAX));
     }
 

@@ -455,7 +455,7 @@ fn addresses(
         dns: tcp(settings.listeners(host, "addresses.dns", ports.dns, false)?),
         serf_lan: SocketAddr::new(settings.address(host, "serf_lan")?.unwrap_or(bind), ports.serf_lan),
         serf_lan_allowed: rules::networks(settings, "serf_lan_allowed_cidrs")?,
-        serf_wan: ports.serf_wan.filter(|_| server).map(|port| SocketAddr::new(wan_ip, port)),
+        serf_wan: if server { ports.serf_wan.map(|port| SocketAddr::new(wan_ip, port)) } else { None },
         server_rpc: SocketAddr::new(bind, ports.server),
         cluster: ClusterListeners::read(settings, host, bind, advertise)?,
     })

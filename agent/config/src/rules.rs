@@ -34,10 +34,7 @@ pub(crate) fn domain(settings: &Settings<'_>, path: &str) -> Result<Option<Strin
     }
 
     let bare = name.trim_matches('.');
-    let label = |label: &str| {
-        (1..=63).contains(&label.len()) && label.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'))
-    };
-    if bare.len() > 240 || !bare.split('.').all(label) {
+    if bare.len() > 240 || !bare.split('.').all(is_label) {
         return settings.refuse(path, "is not a domain; write labels of letters, digits and -, with dots between them");
     }
 
@@ -51,6 +48,10 @@ pub(crate) fn domain(settings: &Settings<'_>, path: &str) -> Result<Option<Strin
             .refuse(path, format!("cannot start with {first}, which DNS names of the first domain have there"));
     }
     Ok(Some(format!("{}.", bare.to_ascii_lowercase())))
+}
+
+fn is_label(label: &str) -> bool {
+    (1..=63).contains(&label.len()) && label.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'))
 }
 
 pub(crate) fn node_name(
@@ -71,8 +72,8 @@ pub(crate) fn node_name(
     if is_shared_node(&name) {
         return settings.refuse("node_name", "is reserved for the instances of the shared port; choose another");
     }
-    let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
-    if !name.split('.').all(|label| (1..=63).contains(&label.len()) && label.chars().all(is_allowed)) {
+
+    if !name.split('.').all(is_label) {
         warnings.push(format!(
             "node name {name:?} cannot be found by DNS: use 1 to 63 letters, digits, - and _ between its dots"
         ));
@@ -142,10 +143,8 @@ pub(crate) fn bootstrap(
             Ok((false, 2))
         }
         (false, even) if even > 0 && even % 2 == 0 => {
-            warnings.push(format!(
-                "bootstrap_expect = {even}: an even number of servers survives no more than {}",
-                even - 1
-            ));
+            let odd = even - 1;
+            warnings.push(format!("bootstrap_expect = {even}: an even number of servers survives no more than {odd}"));
             Ok((false, even))
         }
         (true, _) => Ok((true, 1)),
@@ -201,8 +200,8 @@ pub(crate) fn ineffective(settings: &Settings<'_>, resolved: &Resolved) -> Vec<S
         false => ("servers", ["auto_encrypt.allow_tls", "auto_config.authorization.enabled"]),
     };
     let shared_ports = Vec::from_iter(shared::enabled_ports(settings));
-    let ignored = keys.into_iter().filter(|key| settings.on(key));
-    let ignored = ignored.chain(shared_ports.iter().copied().filter(|_| !resolved.server));
+    let ignored_ports: &[&str] = if resolved.server { &[] } else { &shared_ports };
+    let ignored = keys.into_iter().filter(|key| settings.on(key)).chain(ignored_ports.iter().copied());
     let mut ineffective: Vec<String> =
         ignored.map(|key| format!("{key} is ignored: it applies only to {other_role}")).collect();
 
@@ -242,11 +241,10 @@ pub(crate) fn check(settings: &Settings<'_>, resolved: &Resolved) -> Result<(), 
                 .refuse("http_config.response_headers", format!("{name:?} is not a header that can be sent"));
         }
     }
-    for endpoint in &resolved.http_config.block_endpoints {
-        if !endpoint.starts_with('/') {
-            return settings.refuse("http_config.block_endpoints", format!("{endpoint:?} must begin with /"));
-        }
+    if let Some(endpoint) = resolved.http_config.block_endpoints.iter().find(|endpoint| !endpoint.starts_with('/')) {
+        return settings.refuse("http_config.block_endpoints", format!("{endpoint:?} must begin with /"));
     }
+
     ports(resolved, &resolved.shared_listeners)
 }
 

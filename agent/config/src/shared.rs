@@ -21,7 +21,8 @@ impl SharedListener {
     pub(crate) fn read(settings: &Settings<'_>, host: &Host) -> Result<Vec<Self>, ConfigError> {
         let mut listeners = Vec::new();
         for ((port, addresses), has_tls) in KEYS.into_iter().zip([false, true]) {
-            let port = settings.port(port, None)?.filter(|_| settings.on("server"));
+            let port = settings.port(port, None)?;
+            let port = if settings.on("server") { port } else { None };
             for address in settings.listeners(host, addresses, port, false)? {
                 if let HttpAddr::Tcp(address) = address {
                     listeners.push(Self { address, has_tls });

@@ -347,19 +347,19 @@ fn selector(by: &str, value: &str) -> Result<Selector, TemplateError> {
             Box::new(move |_: &Interface| fits)
         }
         "network" => {
-            let parse = |text: &String| {
+            let networks = words.iter().map(|text| {
                 let network = text.parse::<IpNet>().or_else(|_address| text.parse::<IpAddr>().map(IpNet::from));
                 network.map_err(|_neither| TemplateError::Network(text.clone()))
-            };
-            let networks: Vec<IpNet> = words.iter().map(parse).collect::<Result<_, _>>()?;
+            });
+            let networks: Vec<IpNet> = networks.collect::<Result<_, _>>()?;
             Box::new(move |interface: &Interface| networks.iter().any(|network| network.contains(&interface.ip())))
         }
         "rfc" | "rfcs" => {
-            let ranges = |number: &String| {
+            let networks = words.iter().map(|number| {
                 let found = RFCS.iter().find(|(known, _)| known == number);
                 found.map(|(_, networks)| *networks).ok_or_else(|| TemplateError::Rfc(number.clone()))
-            };
-            let networks: Vec<&str> = words.iter().map(ranges).collect::<Result<_, _>>()?;
+            });
+            let networks: Vec<&str> = networks.collect::<Result<_, _>>()?;
             Box::new(move |interface: &Interface| networks.iter().any(|networks| within(networks, interface.ip())))
         }
         "size" => {

@@ -143,7 +143,8 @@ impl Credentials {
             given.entry("token_path".to_owned()).or_insert_with(|| KUBERNETES_TOKEN.to_owned());
         }
         let files = FILES.iter().filter(|(known, ..)| *known == kind).filter_map(|(_, key, parameter)| {
-            Some(((*parameter).to_owned(), given.remove(*key).filter(|_| !given.contains_key(*parameter))?))
+            let file = given.remove(*key)?;
+            if given.contains_key(*parameter) { None } else { Some(((*parameter).to_owned(), file)) }
         });
         let files = files.collect();
 

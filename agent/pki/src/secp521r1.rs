@@ -76,8 +76,11 @@ struct Exchange {
 
 impl ActiveKeyExchange for Exchange {
     fn complete(self: Box<Self>, peer: &[u8]) -> Result<SharedSecret, Error> {
-        let point = PublicKey::from_sec1_bytes(peer).ok().filter(|_| peer.starts_with(&[UNCOMPRESSED]));
-        let point = point.ok_or(PeerMisbehaved::InvalidKeyShare)?;
+        if !peer.starts_with(&[UNCOMPRESSED]) {
+            return Err(PeerMisbehaved::InvalidKeyShare.into());
+        }
+
+        let point = PublicKey::from_sec1_bytes(peer).or(Err(PeerMisbehaved::InvalidKeyShare))?;
         let shared = diffie_hellman(self.secret.to_nonzero_scalar(), point.as_affine());
         Ok(SharedSecret::from(&shared.raw_secret_bytes()[..]))
     }
