@@ -138,6 +138,7 @@ impl Conditions {
         let mut active: Vec<_> = lasting
             .map(|((kind, _), (condition, since))| Active { kind: *kind, condition: condition.clone(), since: *since })
             .collect();
+
         active.dedup_by(|later, first| {
             let is_same = later.kind == first.kind;
             // Each source may name other registrations.
@@ -147,6 +148,7 @@ impl Conditions {
             }
             is_same
         });
+
         if active.iter().any(|active| active.kind == ConditionKind::AddressLost) {
             // Its remedy would mislead.
             active.retain(|active| active.kind != ConditionKind::Unreachable);

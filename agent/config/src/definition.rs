@@ -124,6 +124,7 @@ pub(crate) fn key_errors(
 pub(crate) fn to_request_body(what: DefinitionKind, definition: &Map<String, Value>) -> Map<String, Value> {
     let mut body = definition.clone();
     block(what).seconds_to_durations(&mut body);
+
     if what == DefinitionKind::Service {
         // In a file, a weight that is left out is 1.
         if let Some((_, Value::Object(weights))) = body.iter_mut().find(|(key, _)| same(key, "weights")) {
@@ -133,6 +134,7 @@ pub(crate) fn to_request_body(what: DefinitionKind, definition: &Map<String, Val
                 }
             }
         }
+
         let mut checks = Vec::new();
         for name in ["checks", "check"] {
             let key = body.keys().find(|key| same(key, name)).cloned();

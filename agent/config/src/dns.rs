@@ -232,6 +232,7 @@ impl Resolved {
                     continue;
                 }
             };
+
             // IPv4 first, as in Go.
             match look_up(&host, port).map(|found| found.into_iter().min_by_key(SocketAddr::is_ipv6)) {
                 Ok(Some(address)) if !is_own(address, &self.addresses.dns) => {

@@ -240,6 +240,7 @@ pub fn read(path: &Path, format: Format, warnings: &mut Vec<String>) -> Result<N
     if size as u64 > SIZE_MAX {
         return Err(ConfigError::TooLarge { path: path.to_path_buf(), size: size as u64, max: SIZE_MAX });
     }
+
     let text = decode(&bytes).map_err(|error| ConfigError::Syntax {
         file: name.clone(),
         line: error.line,
@@ -277,6 +278,7 @@ pub(crate) fn read_each(
             Err(error) => read_all.push((path.display().to_string(), Err(error))),
         }
     }
+
     let mut names = HashSet::new();
     read_all.reverse();
     read_all.retain(|(name, _)| names.insert(PathBuf::from(name)));

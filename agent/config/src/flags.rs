@@ -148,6 +148,7 @@ pub fn arguments(command: Command) -> Command {
         Arg::new("config-format").long("config-format").value_name("FORMAT").help("Read all files as hcl or as json"),
         Arg::new("hcl").long("hcl").value_name("HCL").help("Settings in HCL (repeatable)").action(ArgAction::Append),
     ];
+
     let keys = FLAGS.iter().map(|&(flag, path)| {
         let key = key(path);
         match key.kind {
@@ -161,6 +162,7 @@ pub fn arguments(command: Command) -> Command {
             _ => Arg::new(flag).long(flag).help(key.help()).value_name("VALUE"),
         }
     });
+
     command.args_override_self(true).args(fixed).args(keys)
 }
 
@@ -174,6 +176,7 @@ pub fn read(matches: &ArgMatches) -> Result<AgentArgs, ConfigError> {
                 .ok_or_else(|| ConfigError::Arguments(format!("-config-format={name}: there are only hcl and json")))?,
         ),
     };
+
     let mut args = AgentArgs {
         dev: matches.get_one::<bool>("dev").copied().unwrap_or_default(),
         paths: ordered_paths(matches),
@@ -182,6 +185,7 @@ pub fn read(matches: &ArgMatches) -> Result<AgentArgs, ConfigError> {
         settings: Raw::default(),
         ..AgentArgs::default()
     };
+
     for &(flag, path) in FLAGS {
         if let Some(value) = flag_value(matches, flag, key(path).kind)? {
             args.settings.set(path, value, &format!("-{flag}"));

@@ -191,6 +191,7 @@ impl<'a> Parser<'a, '_> {
             return self.error(format!("nested deeper than {DEPTH_MAX} levels"));
         }
         self.count(1)?;
+
         let mut found = Map::new();
         loop {
             self.skip()?;
@@ -204,6 +205,7 @@ impl<'a> Parser<'a, '_> {
                 Some('}') => return self.error("a closing } that nothing opened"),
                 Some(_) => {}
             }
+
             let (key, value) = self.item(depth)?;
             tree::insert(&mut found, key, value, self.repeated);
             self.skip()?;
@@ -394,6 +396,7 @@ impl<'a> Parser<'a, '_> {
             parser.at += if code.is_some() { length } else { 0 };
             code.and_then(char::from_u32)
         };
+
         let found = match self.next() {
             Some('a') => Some('\u{7}'),
             Some('b') => Some('\u{8}'),

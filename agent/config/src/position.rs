@@ -50,6 +50,7 @@ impl Positions {
             }
             _ => return error,
         };
+
         if let Some((at, (text, _))) = offset.zip(self.files.get(file)) {
             let (line, column) = hcl::line_and_column(text, at);
             *file = format!("{file}:{line}:{column}");
@@ -88,6 +89,7 @@ impl Positions {
         let keys = self.keys(file);
         let message = format!("{what}: {problem}");
         let mut parts = message.split(": ").peekable();
+
         let mut at = None;
         let mut within = 0..keys.len();
         let mut path = String::new();
@@ -100,6 +102,7 @@ impl Positions {
             path = format!("{}.", key.path);
             parts.next();
         }
+
         let field = parts.find(|part| !part.contains(' ')).unwrap_or_default().to_lowercase();
         let of_field = |key: &&Key| !field.is_empty() && key.path.ends_with(&format!(".{field}"));
         let inner = at.and_then(|_| keys[within].iter().find(of_field));

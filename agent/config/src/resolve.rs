@@ -56,12 +56,14 @@ impl Settings<'_> {
         let provider = self.text("connect.ca_provider").unwrap_or("consul");
         provided_by(provider)
             .or_else(|problem| self.refuse("connect.ca_provider", format!("{problem}: use consul or vault")))?;
+
         let path = "connect.ca_config";
         let leaf = match self.0.get(path) {
             Some(leaf) => leaf,
             None if provider == VAULT => return self.refuse("connect.ca_provider", "it needs connect.ca_config"),
             None => return Ok((None, Signing::default())),
         };
+
         let read = || {
             let config = Object::of(&leaf.value)?;
             Ok((config.string("ClusterID")?, CaSettings::read_file(provider, &config)?.signing))
@@ -373,6 +375,7 @@ impl Settings<'_> {
             DefinitionKind::Check => "checks",
         };
         let list = self.0.get(path).and_then(|leaf| leaf.value.as_array());
+
         let mut found = Vec::new();
         let mut numbers = BTreeMap::<String, usize>::new();
         for text in list.into_iter().flatten().filter_map(Value::as_str) {
@@ -394,6 +397,7 @@ impl Settings<'_> {
             errors.collect(definition::runnable(what, file, spec, scripts));
             warnings.extend(spec.warnings().iter().map(|warning| format!("{file}: {warning}")));
         }
+
         let mut files = HashMap::new();
         for Definition { file, spec, .. } in &found {
             if let Some(earlier) = files.insert(folded(spec.id()), file) {

@@ -164,6 +164,7 @@ pub(crate) fn join(
         let provider = word.strip_prefix("provider=").unwrap_or_default();
         provider == "mdns" || matches!(provider.trim_matches('"'), "aws" | "gce" | "k8s")
     };
+
     let mut found = Vec::new();
     for entry in settings.texts(path) {
         if entry.starts_with("exec=") || entry.split_whitespace().any(is_supported) {
@@ -334,6 +335,7 @@ pub(crate) fn telemetry(settings: &Settings<'_>, host: &Host, warnings: &mut Vec
             )),
         }
     }
+
     Telemetry {
         prefix: settings.text("telemetry.metrics_prefix").unwrap_or("consul").to_owned(),
         hostname: if settings.on("telemetry.disable_hostname") { String::new() } else { host.hostname.clone() },

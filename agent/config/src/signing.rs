@@ -118,11 +118,13 @@ impl CaSettings {
             "PrivateKeyType",
             "RootCert",
         ]);
+
         let mut all: Map<String, Value> =
             DEFAULTS.iter().map(|(key, value)| ((*key).to_owned(), (*value).into())).collect();
         for (key, value) in config.iter() {
             all.insert(known.clone().find(|known| same(known, key)).unwrap_or(key).to_owned(), value.clone());
         }
+
         let settings = Self::of(provider, &Object::from(&all))?;
         if settings.vault.as_ref().is_some_and(|vault| vault.credentials.is_none()) {
             return Err(CaConfigError::Vault("must provide a Vault token or configure a Vault auth method"));

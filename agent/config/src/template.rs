@@ -124,6 +124,7 @@ fn tokens(template: &str) -> Result<Vec<Token<'_>>, TemplateError> {
                 (Token::Word(&rest[..length]), length)
             }
         };
+
         found.push(token);
         rest = rest[length..].trim_start();
     }
@@ -439,6 +440,7 @@ fn sorted(mut list: Vec<Interface>, by: &str) -> Result<Vec<Interface>, Template
             },
         ));
     }
+
     list.sort_by(|a, b| {
         orders.iter().fold(Ordering::Equal, |so_far, (descending, order)| {
             so_far.then_with(|| if *descending { order(b, a) } else { order(a, b) })

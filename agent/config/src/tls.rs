@@ -106,6 +106,7 @@ impl Stanza<'_> {
     fn ciphers(&self, warnings: &mut Vec<String>) -> Result<Vec<String>, ConfigError> {
         let path = self.path("tls_cipher_suites");
         let Some(text) = self.settings.text(&path) else { return Ok(Vec::new()) };
+
         let mut ciphers = Vec::new();
         for name in text.split(',').map(str::trim) {
             if CIPHERS.contains(&name) {
@@ -117,6 +118,7 @@ impl Stanza<'_> {
                 return self.settings.refuse(&path, format!("there is no cipher suite {name}; known are {known}"));
             }
         }
+
         if ciphers.is_empty() {
             return self.settings.refuse(&path, format!("names weak ciphers only; add one of {}", CIPHERS.join(", ")));
         }

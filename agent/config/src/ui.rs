@@ -34,6 +34,7 @@ pub(super) fn read(settings: &Settings<'_>) -> Result<UiConfig, ConfigError> {
         }
         path = format!("/{}/", names.join("/"));
     }
+
     let enabled = settings.flag("ui_config.enabled").or_else(|| settings.flag("ui"));
     Ok(UiConfig {
         enabled: enabled.unwrap_or_default(),

@@ -52,10 +52,12 @@ pub(crate) fn check(settings: &Settings<'_>) -> Result<(), ConfigError> {
     if settings.0.get("segments").is_some_and(|leaf| leaf.value.as_array().is_none_or(|list| !list.is_empty())) {
         return settings.refuse("segments", "network segments are not supported; leave them out");
     }
+
     let path = "ui_config.metrics_proxy.base_url";
     if settings.text(path).is_some_and(|url| !url.starts_with("http://") && !url.starts_with("https://")) {
         return settings.refuse(path, "must be a valid http or https URL");
     }
+
     let path = "cache.entry_fetch_rate";
     if settings.0.get(path).and_then(|leaf| leaf.value.as_f64()).is_some_and(|rate| rate <= 0.0) {
         return settings.refuse(path, "must be strictly positive");

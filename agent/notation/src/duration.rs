@@ -72,6 +72,7 @@ pub fn format_duration(span: Duration) -> String {
         }
         text
     };
+
     match nanos {
         0 => "0s".to_owned(),
         1..1_000 => format!("{nanos}ns"),
@@ -81,6 +82,7 @@ pub fn format_duration(span: Duration) -> String {
             let hours = span.as_secs() / 3600;
             let minutes = span.as_secs() / 60 % 60;
             let seconds = Duration::new(span.as_secs() % 60, span.subsec_nanos());
+
             let mut text = String::new();
             if hours > 0 {
                 let _ = write!(text, "{hours}h");

@@ -66,6 +66,7 @@ impl<'a> Normalized<'a> {
         if der::sequence(&[original, algorithm, signature]) != certificate {
             return None;
         }
+
         let fields = der::elements(original)?;
         let mut uri_constraints = Vec::new();
         let body = match fields.split_last()? {
@@ -75,6 +76,7 @@ impl<'a> Normalized<'a> {
             _ if fields.len() == VERSION_1_FIELDS => der::sequence(&[&[VERSION_3], &fields[..]].concat()),
             _ => return None,
         };
+
         (body != original).then(|| Self {
             der: der::sequence(&[body.as_slice(), algorithm, signature]).into(),
             uri_constraints,
@@ -104,6 +106,7 @@ fn extensions(field: &[u8], role: Role, uri_constraints: &mut Vec<UriConstraints
             _ => kept.push(Cow::Borrowed(extension)),
         }
     }
+
     let list = der::sequence(&kept);
     Some(yasna::construct_der(|writer| writer.write_tagged(Tag::context(3), |writer| writer.write_der(&list))))
 }

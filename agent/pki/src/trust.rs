@@ -129,9 +129,11 @@ fn verify_path(
     chain.extend(intermediates.iter().map(|certificate| Normalized::new(certificate, Role::Intermediate)));
     let intermediates: Vec<_> =
         chain[1..].iter().map(|certificate| CertificateDer::from(&certificate.der[..])).collect();
+
     let wrapped: Vec<_> =
         ALGORITHMS.all.iter().map(|&algorithm| OriginalSignature { algorithm, chain: &chain }).collect();
     let algorithms: Vec<_> = wrapped.iter().map(|algorithm| algorithm as &dyn SignatureVerificationAlgorithm).collect();
+
     let end_entity = EndEntityCert::try_from(&chain[0].der)?;
     let check_uris = |path: &VerifiedPath<'_>| {
         if allows_uris(path, &chain, store) == Some(true) {

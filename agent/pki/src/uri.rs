@@ -30,6 +30,7 @@ impl UriConstraints {
                 EXCLUDED => (1, &mut uris.excluded),
                 _ => return None,
             };
+
             let mut others = Vec::new();
             for subtree in der::elements(field)? {
                 match der::elements(subtree)?[..] {
@@ -41,6 +42,7 @@ impl UriConstraints {
                 fields.push(der::implicit_sequence(Tag::context(number), &others));
             }
         }
+
         (!uris.permitted.is_empty() || !uris.excluded.is_empty()).then_some((uris, fields))
     }
 

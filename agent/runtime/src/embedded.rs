@@ -106,6 +106,7 @@ async fn run(
         _ = &mut stop_requested => return Ok(None),
     };
     state_sender.send_replace(State::Running(Arc::downgrade(&agent.running.live.dispatcher)));
+
     let exit_reason = match agent.run_until(stop_requested).await {
         Wakeup::External(_) => {
             let answer =
@@ -114,6 +115,7 @@ async fn run(
         }
         Wakeup::Exited(exit_reason) => exit_reason,
     };
+
     if exit_reason == Some(ExitReason::Left) {
         agent.forget_peers_after_leave();
     }

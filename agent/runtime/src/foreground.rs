@@ -34,6 +34,7 @@ pub fn run(config: Resolved, sources: Box<dyn ConfigSource>) -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return report_start_error(&error),
     };
+
     let addresses = config.addresses.clone();
     let result = runtime.block_on(start_and_serve(config, sources, log));
     runtime.shutdown_timeout(STOP_TIMEOUT);
@@ -100,6 +101,7 @@ async fn handle_signals(mut agent: ManagedAgent, mut control_signals: Signals, m
             }
         }
     };
+
     service_manager::stopping();
     if should_leave { leave(agent, stop_signals).await } else { stop_without_leaving(agent, stop_signals).await }
 }

@@ -84,6 +84,7 @@ impl ManagedAgent {
         let Self { config, running, reloader, pid_file } = self;
         let mut external = std::pin::pin!(external);
         let mut poll_files = tokio::time::interval(reload::POLL_INTERVAL);
+
         loop {
             let has_file_work = config.auto_reload_config || pid_file.as_ref().is_some_and(|file| file.awaits_room);
             tokio::select! {

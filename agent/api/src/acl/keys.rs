@@ -92,6 +92,7 @@ impl Key {
             })
         })
         .ok()?;
+
         let curve = curve.map(|curve| curve.components().clone()).unwrap_or_default();
         match (&algorithm.components()[..], &curve[..]) {
             ([1, 2, 840, 113_549, 1, 1, 1], _) => Some(Self::Rsa(key)),

@@ -199,10 +199,12 @@ impl TokenResolver {
         if secret.len() > SECRET_MAX {
             return Err(TokenError::Unknown);
         }
+
         let recovery = read(&self.tokens).recovery.clone();
         if recovery.reveal().is_empty() || digest(recovery.reveal()) != digest(secret) {
             return Ok(None);
         }
+
         let rules = [Rule::exact(Resource::Agent, &self.node, Level::Write), Rule::every(Resource::Node, Level::Read)];
         let who = Principal::Recovery(self.node.clone());
         let permissions = Permissions::from(Rights::new(false, &rules));
@@ -220,6 +222,7 @@ impl TokenResolver {
                 return if is_valid(caller) { Ok(Arc::clone(caller)) } else { Err(TokenError::Unknown) };
             }
         }
+
         let caller = Arc::new(Caller::from(self.look_up(acl, secret, now_ms)?));
         let mut cache = write(&self.cache);
         if !cache.tables.shares_grants_with(acl) || cache.callers.len() >= CACHED_MAX {
@@ -242,6 +245,7 @@ impl TokenResolver {
             None if acl.bootstrapped() == Index(0) => return Err(TokenError::Unfounded),
             None => return Err(TokenError::Unknown),
         };
+
         Ok(ResolvedToken {
             accessor: token.map(|token| token.accessor).filter(|accessor| *accessor != Token::ANONYMOUS),
             rights: acl.rights(grants, &self.datacenter, self.config.open),

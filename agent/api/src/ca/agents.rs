@@ -162,6 +162,7 @@ fn ca_params(options: &CaOptions, unix_s: u64) -> Result<CertificateParams, Sign
         "" => named(&format!("Consul Agent CA {}", u128::from_be_bytes(serial))),
         name => named(name),
     };
+
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
     if let Some(id) = options.trust_domain {
@@ -193,6 +194,7 @@ fn sign(
     valid_for(&mut params, options.days, unix_s);
     params.serial_number = Some(SerialNumber::from_slice(&serial()?));
     params.distinguished_name = named(options.names.first().map_or("", String::as_str));
+
     for name in &options.names {
         let written = Ia5String::try_from(name.as_str()).map_err(|_bad| SigningError::Name(name.clone()))?;
         params.subject_alt_names.push(SanType::DnsName(written));
@@ -202,6 +204,7 @@ fn sign(
     if options.for_agents {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     }
+
     let key = generate()?;
     let certificate = issuer.sign(params, &PublicKey(&key.public))?;
     verify_chain(root, &certificate, &[], unix_s)?;

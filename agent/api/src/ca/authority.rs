@@ -182,6 +182,7 @@ pub fn certify(
     let domain = trust_domain(authority.trust_domain);
     let name = utf8_percent_encode(service, SEGMENT);
     let uri = format!("spiffe://{domain}/ns/default/dc/{datacenter}/svc/{name}");
+
     let mut params = CertificateParams::default();
     params.subject_alt_names = vec![SanType::URI(Ia5String::try_from(uri.as_str())?)];
     for name in dns_names {
@@ -191,6 +192,7 @@ pub fn certify(
         });
     }
     params.distinguished_name = named(&service.chars().take(COMMON_NAME_MAX).collect::<String>());
+
     let signed = sign(authority, params, key, unix_s)?;
     let Signed { serial, der, not_before, not_after } = signed;
     Ok(Certificate { service: service.to_owned(), uri, serial, der, not_before, not_after })
@@ -213,17 +215,20 @@ pub fn certify_agent(
     let domain = trust_domain(authority.trust_domain);
     let node = utf8_percent_encode(&identity.node, SEGMENT);
     let uri = format!("spiffe://{domain}/agent/client/dc/{datacenter}/id/{node}");
+
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     if let Some(token) = identity.token {
         params.distinguished_name.push(DnType::OrganizationalUnitName, token.to_string());
     }
+
     params.subject_alt_names = vec![SanType::URI(Ia5String::try_from(uri)?)];
     for name in ["localhost"].into_iter().chain(names.iter().map(String::as_str)) {
         params.subject_alt_names.push(SanType::DnsName(Ia5String::try_from(name)?));
     }
     let own = [IpAddr::from(Ipv4Addr::LOCALHOST), IpAddr::from(Ipv6Addr::LOCALHOST)];
     params.subject_alt_names.extend(own.iter().chain(addresses).copied().map(SanType::IpAddress));
+
     sign(authority, params, key, unix_s).map(|signed| signed.der)
 }
 

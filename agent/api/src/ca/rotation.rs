@@ -65,9 +65,11 @@ pub fn root(trust_domain: Uuid, settings: &CaSettings, serial: u64, unix_s: u64)
         }
         (true, key) => authority::self_signed(trust_domain, &PrivateKey::from_pem(key)?, signing, serial, unix_s)?,
     };
+
     if path_length(&root).is_none() || !(root.not_before..root.not_after).contains(&unix_s) {
         return Err(RootError::Unusable);
     }
+
     let root = Authority { serial, signing: signing.clone(), ..root };
     verify_trial_leaf(&root, &root, unix_s)?;
     Ok(root)

@@ -215,12 +215,14 @@ impl Session<'_> {
             }
             Err(error) => return Err(error),
         }
+
         let (kind, bits) = settings.key_kind.unwrap_or(("ec", 256));
         let mut request = subject(trust_domain, &format!("Vault root {serial}"));
         request["key_type"] = kind.into();
         request["key_bits"] = bits.into();
         request["ttl"] = life.into();
         self.pki("root/generate/internal", Some(request)).await?;
+
         self.stored_root(trust_domain).await?.ok_or(VaultError::Response("root"))
     }
 

@@ -195,6 +195,7 @@ impl<'a> ServerInfo<'a> {
         let estimated_health =
             || Health { healthy: servers::state(context, server).is_well(), last_contact: None, since: context.now };
         let Health { healthy, last_contact, since } = server.health.unwrap_or_else(estimated_health);
+
         let stable_ms = u64::try_from(context.now.since(since).as_millis()).unwrap_or(u64::MAX);
         // Without any contact, report the time since the server's health last changed.
         let last_contact = last_contact.unwrap_or_else(|| context.now.since(since));

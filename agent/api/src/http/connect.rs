@@ -204,6 +204,7 @@ pub fn verdict(intention: Option<&Intention>, allows_by_default: bool, config: &
         let reason = if is_set { "Default intention policy" } else { "Default behavior configured by ACLs" };
         return Verdict { authorized: allows_by_default, reason: reason.to_owned() };
     };
+
     let Intention { source_name, destination_name, precedence, action, permissions, .. } = intention;
     let (layer, effect) = match permissions.len() {
         0 => ("L4", format!("Action: {}", action.to_uppercase())),

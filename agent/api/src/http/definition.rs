@@ -70,6 +70,7 @@ pub(super) fn read(object: &Object<'_>) -> Result<CheckDefinition, BadField> {
             header.insert(name.to_owned(), headers.strings(name)?);
         }
     }
+
     let mut definition = CheckDefinition {
         http: object.string("HTTP")?,
         header,

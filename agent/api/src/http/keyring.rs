@@ -56,6 +56,7 @@ pub fn parse_operation(call: &Call, datacenters: &[String]) -> Result<KeyringOpe
     if call.params.has("local-only") {
         return Err(Reply::text(400, "Invalid use of local-only: local-only can only be set for list requests"));
     }
+
     let value = parse_body::<GossipKey>(call)?;
     let text = Object::of(&value).and_then(|object| object.string("Key")).map_err(super::handler::decode_error)?;
     let key = lictor_config::encoding::base64(&text).map(Key::from).map_err(|error| {
@@ -63,6 +64,7 @@ pub fn parse_operation(call: &Call, datacenters: &[String]) -> Result<KeyringOpe
         let pools = std::iter::once(WAN.to_owned()).chain(datacenters.iter().map(|datacenter| lan(datacenter)));
         error_reply(&pools.map(problem).collect::<Vec<_>>())
     })?;
+
     Ok(match call.method {
         Method::Post => KeyringOperation::Install(key),
         Method::Delete => KeyringOperation::Remove(key),

@@ -50,6 +50,7 @@ pub(super) fn state(context: &Context<'_>, server: &Server) -> ServerState {
     if let Some(state) = server.state(view.applied, view.store.autopilot()) {
         return state;
     }
+
     let known_leader = Freshness::of(view, context.now).known_leader;
     let member = context.local.members.iter().find(|member| member.id == server.id);
     if server.id != context.facts.node_id && !Standing::of_node(member).is_running() {
@@ -58,6 +59,7 @@ pub(super) fn state(context: &Context<'_>, server: &Server) -> ServerState {
     if server.leader && known_leader {
         return ServerState::Leads;
     }
+
     match view.store.server_state(&server.name) {
         Some((state, _)) if known_leader && !state.is_well() => state,
         _ => ServerState::Follows,

@@ -50,6 +50,7 @@ pub(crate) fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan
     options::here(context, call)?;
     let value = if call.body.is_empty() { Value::Null } else { parse_body::<SessionRequest>(call)? };
     let request: SessionRequest = Object::decode(&value).map_err(decode_error)?;
+
     let node = request.node.unwrap_or_default();
     let (node_checks, service_checks) = checks(request.node_checks, request.checks, request.service_checks);
     let mut session = Session {

@@ -256,6 +256,7 @@ fn node_operation(context: &Context<'_>, op: &Object<'_>) -> Result<TxnOp, Opera
     if node.name.is_empty() && !(matches!(verb, Verb::Get) && node.id.is_some()) {
         return Err(ValidationError::MissingName("node").into());
     }
+
     Ok(match verb {
         Verb::Get => TxnOp::Look(TxnLook::Node(node.id, node.name)),
         Verb::Put(index) => {
@@ -279,6 +280,7 @@ fn service_operation(op: &Object<'_>) -> Result<TxnOp, OperationError> {
     let id = id_or_name(&row, ["ID", "Service"])?;
     let node = require_name(node, "node")?;
     let id = require_name(id, "service name or ID")?;
+
     Ok(match verb {
         Verb::Get => TxnOp::Look(TxnLook::Service(node.into(), id.into())),
         Verb::Put(index) => {
@@ -298,6 +300,7 @@ fn check_operation(context: &Context<'_>, op: &Object<'_>) -> Result<TxnOp, Oper
     let id = id_or_name(&row, ["CheckID", "Name"])?;
     let node = require_name(node, "node")?;
     let id = require_name(id, "check name or CheckID")?;
+
     Ok(match verb {
         Verb::Get => TxnOp::Look(TxnLook::Check(node.into(), id.into())),
         Verb::Put(index) => {

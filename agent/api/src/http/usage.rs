@@ -66,6 +66,7 @@ impl From<&Store> for Usage {
             service_instances: sizes.instances,
             ..Self::default()
         };
+
         let mesh = &mut usage.connect_service_instances;
         for service in store.services() {
             match service.kind {

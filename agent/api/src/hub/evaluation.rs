@@ -226,9 +226,11 @@ impl Evaluation {
         if earlier.is_none() && (!self.watched || fits_a_block()) {
             return None;
         }
+
         let read =
             ListRead { query, key, store: &self.view.store, datacenter, hasher, block_rows: thresholds.block_rows };
         let list = read.encode(earlier);
+
         let filtered = list.filtered();
         let size = list.size();
         let content_hash = needs_print(key, filtered).then(|| list.hash(hasher));

@@ -37,6 +37,7 @@ impl Group {
         if is_unknown {
             self.expired.insert(id);
         }
+
         self.members.insert((seen, id));
         self.progress.admit(id);
         !is_unknown && self.changed.is_some_and(|changed| !is_news(index_rises, changed, seen))
@@ -60,8 +61,10 @@ impl Group {
         if key.0.index_rises() {
             self.expire_between(index, store.restore_index());
         }
+
         self.evaluated = index;
         self.content_hash = content_hash;
+
         let last_change = self.changed.unwrap_or(index);
         let mut woken: Vec<WaitId> = self.members.range(..(last_change, 0)).map(|&(_, id)| id).collect();
         if !key.0.index_rises() {

@@ -84,12 +84,14 @@ impl Hub {
         let Some((key, group)) = self.keys.get(&group_id).and_then(|key| Some((key, self.groups.get_mut(key)?))) else {
             return false;
         };
+
         if matches!(group.progress, Progress::Idle) {
             let large = self.evaluator.thresholds.large;
             let size = if large == usize::MAX { 0 } else { key.0.estimate_size(&self.view.store) };
             if size < large {
                 return false;
             }
+
             // Every change of the whole list wakes its group, so even an indexed read stays off the hub's thread.
             let has_list = self.evaluator.has_list(key);
             let size = if size >= BULK && !has_list {
@@ -98,6 +100,7 @@ impl Hub {
             } else {
                 size
             };
+
             let lane = Lane::of(&key.0, size, has_list);
             let ticket = ticket.unwrap_or_else(|| self.queues.ticket());
             self.queues.groups.insert((lane, ticket), group_id);

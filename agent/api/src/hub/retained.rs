@@ -50,6 +50,7 @@ impl<K: Clone + Eq + Hash, V> Retained<K, V> {
         if bytes > self.bytes_max {
             return;
         }
+
         let mut entries = self.lock();
         entries.remove(&key);
         while entries.bytes + bytes > self.bytes_max
@@ -58,6 +59,7 @@ impl<K: Clone + Eq + Hash, V> Retained<K, V> {
             let oldest = oldest.clone();
             entries.remove(&oldest);
         }
+
         entries.bytes += bytes;
         entries.last_number += 1;
         let number = entries.last_number;

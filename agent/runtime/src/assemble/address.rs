@@ -30,9 +30,11 @@ pub(crate) async fn wait(mut config: Resolved, sources: &mut dyn ConfigSource) -
         if !may_precede_dhcp {
             return Ok(config);
         }
+
         let Some(current) = sources.detect_address() else { return Ok(config) };
         config = current.map_err(StartError::Config)?;
         let address = config.addresses.advertise;
+
         let is_check_due = last_rejection.is_none_or(|(rejected, rejected_at)| {
             rejected != address || clock::now().since(rejected_at) >= LOOKUP_INTERVAL
         });
@@ -53,6 +55,7 @@ pub(crate) async fn wait(mut config: Resolved, sources: &mut dyn ConfigSource) -
             );
             last_rejection = Some((address, clock::now()));
         }
+
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -178,9 +178,11 @@ impl RunningAgent {
         let dispatcher = &self.live.dispatcher;
         dispatcher.followed.lock().mark_unsaved();
         tokio::task::block_in_place(|| cache::save(dispatcher));
+
         self.handle.mailbox.close();
         dispatcher.hub.stop();
         self.tasks.abort_all();
+
         let threads = std::mem::take(&mut self.threads);
         let joined = tokio::task::spawn_blocking(move || {
             for thread in threads {

@@ -150,6 +150,7 @@ async fn move_to_invitation(
     saved: &EnrolledSettings,
 ) -> Option<EnrolledSettings> {
     invitation::request(config, introduction).ok().filter(|request| invitation::is_move_due(saved, request))?;
+
     let attempt = async { SettingsFetch::new(config, introduction)?.send().await };
     let result = tokio::time::timeout(MOVE_TIMEOUT, attempt).await;
     let received = match result.unwrap_or(Err(AttemptError::Timeout)) {
@@ -159,6 +160,7 @@ async fn move_to_invitation(
             return None;
         }
     };
+
     if AgentToken::ALL.iter().any(|(kind, _)| received.token(*kind) != saved.token(*kind)) {
         tracing::info!("the machine has moved to its new invitation, and has new tokens");
     }

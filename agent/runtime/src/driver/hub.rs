@@ -62,6 +62,7 @@ impl Hub {
         let (messages, received) = mpsc::channel();
         // Later views are passed on only if they differ, and this one already has the registrations from disk.
         let _ = messages.send(Message::Local(handle.local.load_full()));
+
         let runtime = tokio::runtime::Handle::try_current().ok();
         let workers = runtime.map(|runtime| Workers {
             runtime,
@@ -69,6 +70,7 @@ impl Hub {
             update_budget: Budget::default(),
             results: messages.clone(),
         });
+
         let renewals = Arc::<Renewals>::default();
         let thread = thread::Builder::new().name("hub".to_owned()).spawn({
             let renewals = Arc::clone(&renewals);

@@ -52,10 +52,12 @@ impl Mailbox {
         if queue.len() >= LANE_MAX[lane as usize] {
             return Err(Full);
         }
+
         // Otherwise the reader has been woken already, and this would be another system call.
         let is_first = queue.is_empty();
         queue.push_back((now, event));
         drop(lanes);
+
         if is_first {
             self.not_empty.notify_one();
             #[cfg(feature = "light")]

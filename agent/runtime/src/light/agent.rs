@@ -168,9 +168,11 @@ async fn run(state_machine: Arc<Mutex<Agent>>, dispatcher: Arc<Dispatcher>) {
             agent.finish(now, &mut effects);
             agent.deadline()
         };
+
         for effect in effects.drain(..) {
             carry_out(effect, &dispatcher);
         }
+
         let timeout = deadline.map_or(agent::TURN_INTERVAL_MAX, clock::time_until);
         let _ = tokio::time::timeout(timeout, handle.mailbox.pushed.notified()).await;
     }

@@ -77,12 +77,14 @@ impl State {
             self.watchers += usize::from(has_room);
             return has_room;
         }
+
         let counts = self.open.entry(from).or_default();
         if place == Place::Ordinary {
             let has_room = self.max == 0 || counts.ordinary < self.max;
             counts.ordinary += usize::from(has_room);
             return has_room;
         }
+
         let has_room = counts.watchers < WATCHERS_MAX && self.watchers < self.watchers_max;
         counts.watchers += usize::from(has_room);
         self.watchers += usize::from(has_room);
@@ -179,6 +181,7 @@ impl ConnectionPermit {
             (Place::Undecided, false) => Place::Ordinary,
             (Place::Ordinary, true) => Place::Watcher,
         };
+
         let mut state = lock(&self.connections.state);
         if state.take(self.from, wanted) {
             state.release(self.from, std::mem::replace(&mut *place, wanted));

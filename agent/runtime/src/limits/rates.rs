@@ -70,6 +70,7 @@ impl RateLimiter {
         if is_within(bucket, rate, now) {
             return None;
         }
+
         let text = format!(
             "rate limit exceeded, try again later or against a different server: {limit} allows {} a second",
             rate.per_second

@@ -137,6 +137,7 @@ pub(crate) async fn discover(
             Err(error) => errors.push(error),
         }
     }
+
     if hosts.is_empty() {
         return Err(ResolveError(errors));
     }
@@ -174,6 +175,7 @@ async fn discover_one(entry: &str, facts: &Arc<Facts>, mdns: &MdnsDiscovery) -> 
 async fn run_program(mut command: Command) -> Result<Vec<String>, ProgramError> {
     command.stdin(Stdio::null()).stdout(Stdio::piped());
     let mut group = Group::spawn(command).map_err(ProgramError::Start)?;
+
     let mut printed = Vec::new();
     let ended = async {
         if let Some(output) = group.leader.take_stdout() {
@@ -187,6 +189,7 @@ async fn run_program(mut command: Command) -> Result<Vec<String>, ProgramError> 
         Ok(Err(error)) => return Err(ProgramError::Read(error)),
         Err(_elapsed) => return Err(ProgramError::Timeout),
     }
+
     let text = String::from_utf8_lossy(&printed);
     let hosts: Vec<String> =
         text.split([' ', '\t', '\r', '\n', ',']).filter(|host| !host.is_empty()).map(str::to_owned).collect();
@@ -204,6 +207,7 @@ pub async fn resolve(entries: &[String], port: u16) -> Result<Vec<SocketAddr>, R
             Err(cause) => errors.push(EntryError::Host { entry: redact::join_entry(entry), cause }),
         }
     }
+
     if found.len() > ADDRESSES_MAX {
         // Each attempt tries others, since most may run no agent yet.
         Rng::new(clock::now().0).shuffle(&mut found);

@@ -101,6 +101,7 @@ impl Resolver {
         if let Some(lookup) = names.running.get(name) {
             return Ok(lookup.clone());
         }
+
         let (sender, lookup) = watch::channel(None);
         let resolver = Arc::clone(self);
         let host = name.to_owned();
@@ -111,6 +112,7 @@ impl Resolver {
             resolver.names().finish(host, result.is_err() && clock::now().since(start) >= SLOW);
             sender.send_replace(Some(result));
         })?;
+
         names.running.insert(name.to_owned(), lookup.clone());
         Ok(lookup)
     }

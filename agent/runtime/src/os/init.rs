@@ -33,12 +33,15 @@ mod linux {
         let mut arguments = std::env::args_os();
         let child = Command::new(own_path()?).arg0(arguments.next().unwrap_or_default()).args(arguments).spawn()?;
         let child = Pid::from_raw(child.id().cast_signed());
+
         // Only now, since a child inherits the mask. This cannot fail with a valid set.
         let _ = SigSet::all().thread_block();
+
         loop {
             if let Some(code) = reap(child) {
                 return Ok(ExitCode::from(code));
             }
+
             // The terminal has sent its signals to the child too.
             let received = signals.read_signal().ok().flatten().filter(|info| info.ssi_code != nix::libc::SI_KERNEL);
             let signal = received.and_then(|info| Signal::try_from(info.ssi_signo.cast_signed()).ok());

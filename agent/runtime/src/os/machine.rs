@@ -81,12 +81,14 @@ pub(crate) fn host() -> Value {
             Value::Null
         })
     };
+
     let memory = read("/proc/meminfo").map(|text| memory(&text));
     let memory = part("memory", memory.or_else(|problem| memory_from_sysctl(sysctl).ok_or(problem)));
     let cpu = read("/proc/cpuinfo").map(|text| processors(&text));
     let cpu = part("cpu", cpu.or_else(|problem| processors_from_sysctl(sysctl).ok_or(problem)));
     let disk = part("disk", disk("/"));
     let host = system();
+
     json!({
         "Memory": memory, "CPU": cpu, "Host": host, "Disk": disk,
         "CollectionTime": clock::unix_ms() * 1_000_000,

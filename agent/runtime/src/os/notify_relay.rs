@@ -156,12 +156,14 @@ impl Message {
         if self.text.len() > MESSAGE_MAX {
             return Err(io::Error::other(format!("it is longer than {MESSAGE_MAX} bytes")));
         }
+
         let is_relayed = |line: &&[u8]| !removed.iter().any(|prefix| line.starts_with(prefix.as_bytes()));
         let lines = self.text.split_inclusive(|byte| *byte == b'\n').filter(is_relayed);
         let text = Vec::from_iter(lines.flatten().copied());
         if text.is_empty() {
             return Ok(());
         }
+
         // The manager has a new socket after its own restart.
         let socket = UnixDatagram::unbound()?;
         socket.connect_addr(manager)?;

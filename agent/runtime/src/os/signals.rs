@@ -38,6 +38,7 @@ fn survive(is_selected: fn(&i32) -> bool) -> io::Result<()> {
         [SIGHUP, SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGPROF, SIGIO, SIGXCPU, SIGXFSZ].map(|signal| signal as i32);
     #[cfg(target_os = "linux")]
     let signals = signals.into_iter().chain([nix::libc::SIGPWR]).chain(nix::libc::SIGRTMIN()..=nix::libc::SIGRTMAX());
+
     // Handlers outlive the runtime that installs them.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
     let _context = runtime.enter();

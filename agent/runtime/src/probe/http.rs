@@ -153,6 +153,7 @@ impl Execution<'_> {
     ) -> Option<Step> {
         let take = |target| Some((self.shared.connections.take(&target, clock::now())?, target));
         let ((mut connection, until), target) = peers.iter().map(|peer| probe.target(url, *peer)).find_map(take)?;
+
         let response = {
             // If this run times out, the others may be dead too, and each would fail another run.
             let mut guard = ClearGuard { pool: &self.shared.connections, target: Some(&target) };
@@ -163,6 +164,7 @@ impl Execution<'_> {
         if response.status() == StatusCode::REQUEST_TIMEOUT {
             return None;
         }
+
         self.note_certificates(&connection.certificates);
         let step = connection.drive(receive(response, url, probe)).await;
         self.release(target, connection, until);
@@ -364,6 +366,7 @@ fn headers(configured: &BTreeMap<String, Vec<String>>) -> Result<HeaderMap, Head
     if configured.len() > HEADERS_MAX {
         return Err(HeaderError::TooMany);
     }
+
     let mut headers = HeaderMap::new();
     for (name, values) in configured {
         let key = HeaderName::from_bytes(name.as_bytes())
@@ -374,6 +377,7 @@ fn headers(configured: &BTreeMap<String, Vec<String>>) -> Result<HeaderMap, Head
             headers.append(&key, value);
         }
     }
+
     headers.entry(USER_AGENT).or_insert(HeaderValue::from_static("Consul Health Check"));
     headers.entry(ACCEPT).or_insert(HeaderValue::from_static("text/plain, text/*, */*"));
     headers.insert(CONNECTION, HeaderValue::from_static("close"));

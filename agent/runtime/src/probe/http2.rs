@@ -46,6 +46,7 @@ impl Execution<'_> {
             }
             Err(other) => return other,
         };
+
         let ping = async {
             let (_requests, mut connection) = h2::client::handshake(stream).await?;
             let mut pings = connection.ping_pong().expect("taken once");

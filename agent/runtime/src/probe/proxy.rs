@@ -147,6 +147,7 @@ impl Exception {
         if let Ok(network) = entry.parse() {
             return Some(Self::Network(network));
         }
+
         let (host, port) = match entry.rsplit_once(':') {
             // An IPv6 address contains colons itself.
             Some((host, port)) if host.ends_with(']') || !host.contains(':') => (host, Some(port.parse().ok()?)),
@@ -156,6 +157,7 @@ impl Exception {
         if let Ok(address) = host.parse() {
             return Some(Self::Address(address, port));
         }
+
         let domain = host.strip_prefix('*').filter(|rest| rest.starts_with('.')).unwrap_or(&host);
         let matches_apex = !domain.starts_with('.');
         let suffix = if matches_apex { format!(".{domain}") } else { domain.to_owned() };

@@ -59,6 +59,7 @@ impl Execution<'_> {
         if path.is_some() && self.monitor.is_some() {
             return Err(Outcome::Forbidden(Unsupported::Kind.to_string()));
         }
+
         let what = || path.map_or_else(|| format!("dial tcp {address}"), |path| format!("dial unix {path}"));
         let connect = async {
             Ok(match path {
@@ -67,6 +68,7 @@ impl Execution<'_> {
             })
         };
         let stream = connect.await.map_err(|error: io::Error| failed(&what(), ": connect", &error))?;
+
         let Some(tls) = tls else { return Ok(stream) };
         let authority = authority(address);
         let host = authority.rsplit_once(':').map_or(&*authority, |(host, _)| host);

@@ -74,11 +74,13 @@ async fn send(server: &VaultServer, mut url: Url, request: &VaultRequest<'_>) ->
         settings.resolved = Some((server.server_name.to_lowercase(), lookup(host, 0, LIMITS.timeout).await?.to_vec()));
         url.set_host(Some(&server.server_name))?;
     }
+
     for (name, value) in [("x-vault-token", request.token), ("x-vault-namespace", request.namespace)] {
         if !value.is_empty() {
             head = head.header(name, value);
         }
     }
+
     let (method, body) =
         request.body.as_ref().map_or((Method::GET, Bytes::new()), |body| (Method::POST, body.to_string().into()));
     Ok(Client::new(&settings)?.send(head.method(method).uri(url.as_str()).body(body)?, LIMITS).await?)

@@ -88,6 +88,7 @@ impl Client {
             stream.push(envelope);
             return;
         }
+
         let number = self.streams.fetch_add(1, Ordering::Relaxed);
         let (sender, queue) = mpsc::channel(ENVELOPES_MAX);
         let mut stream = Stream { number, address, envelopes: sender, queued: 0, dequeued: Arc::default() };
@@ -95,6 +96,7 @@ impl Client {
             QueueBody { first: Some(frame(&self.signature(to))), queue, dequeued: Arc::clone(&stream.dequeued) };
         stream.push(envelope);
         envelopes.insert(key, stream);
+
         let _context = self.consensus_runtime.get().map(|runtime| runtime.enter());
         task::spawn(Arc::clone(self).run_stream(Arc::clone(handle), key, number, address, queue));
     }
@@ -117,8 +119,10 @@ impl Client {
             let _ = handle.mailbox.push(Lane::Consensus, Event::Peer { peer, news: News::Reconnected });
             let _ = post(&mut sender, "/letters", queue.boxed_unsync()).await;
         }
+
         // A backoff, so that not every dropped message dials a dead address again.
         tokio::time::sleep(Duration::from_millis(100)).await;
+
         {
             let mut envelopes = lock(&self.envelopes);
             // A stream to another address may have replaced this one, and must stay.

@@ -28,6 +28,7 @@ pub(crate) fn settings(dns: &DnsConfig, config: &Resolved) -> Result<lictor_dns:
         (if name == "." { name.parse().ok() } else { lictor_dns::domain(name) })
             .ok_or_else(|| DomainError(name.to_owned()))
     };
+
     Ok(lictor_dns::Settings {
         domain: domain(&dns.domain)?,
         alt_domain: if dns.alt_domain.is_empty() { None } else { Some(domain(&dns.alt_domain)?) },

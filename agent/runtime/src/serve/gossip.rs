@@ -90,12 +90,14 @@ async fn request(
     if is_closed(&stream) {
         return Ok(());
     }
+
     let response = responses.register(ticket);
     if handle.mailbox.push(Lane::Gossip, pool.request(ticket, body)).is_err() {
         return Ok(());
     }
     let response = response.await.map_err(io::Error::other)?;
     drop(received);
+
     let length = u32::try_from(response.len()).map_err(io::Error::other)?;
     // To wait for room would hold the memory as well. The caller tries again.
     let _sent = memory.responses.try_acquire_many(list_bytes(length)).map_err(io::Error::other)?;

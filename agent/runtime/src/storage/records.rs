@@ -96,6 +96,7 @@ impl Records {
         if let Some(reason) = &self.failure {
             return Err(reason.clone());
         }
+
         let (database, failures) = match self.open.take() {
             Some(open) => open,
             None => open(&self.path).map_err(|error| match error {
@@ -104,12 +105,14 @@ impl Records {
                 error => unusable(&self.path, error).to_string(),
             })?,
         };
+
         let Err(error) = transact(&database, writes, self.commits + 1) else {
             self.commits += 1;
             write_copy(&self.path, self.commits);
             self.open = Some((database, failures));
             return Ok(());
         };
+
         match failures.first() {
             Some(failure) if failure.is_full() => Err(format!("{}: {}", self.path.display(), failure.cause())),
             failure => {

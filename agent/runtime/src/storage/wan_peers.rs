@@ -33,11 +33,13 @@ pub(crate) fn read(dir: &Path) -> Option<Vec<Member>> {
     if !path.exists() {
         return Some(Vec::new());
     }
+
     let bytes = fs::read(&path).unwrap_or_default();
     let Ok(File { format: FORMAT, servers }) = serde_json::from_slice(&bytes) else {
         tracing::warn!("{} is damaged or of another release, and is ignored", path.display());
         return None;
     };
+
     let member = |Server { id, name, address, tags }| Member {
         id,
         name: name.into(),

@@ -102,6 +102,7 @@ fn check_gauges(store: &Store) -> [Row<f64>; 4] {
     let warning = with_status(Status::Warning).len();
     let critical = with_status(Status::Critical);
     let maintenance = critical.iter().filter(|check| check.id.is_maintenance()).count();
+
     let counts = [
         ("passing", store.sizes().checks.saturating_sub(warning + critical.len())),
         ("warning", warning),

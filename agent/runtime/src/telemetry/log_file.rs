@@ -37,11 +37,13 @@ impl LogFile {
         };
         let prefix = format!("{}-", name.file_stem().unwrap_or_default().display());
         let suffix = format!(".{}", name.extension().unwrap_or_else(|| "log".as_ref()).display());
+
         let first = next_path(&directory, &prefix, &suffix);
         let file = match create_file(&first) {
             Err(error) if is_full(&error) => Err(first),
             created => Ok(created?),
         };
+
         let log = Self { file, directory, prefix, suffix, rotation: *rotation, bytes: 0, opened_at: clock::now() };
         log.remove_old_files();
         Ok(log)

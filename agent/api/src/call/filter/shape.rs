@@ -63,6 +63,7 @@ pub(super) fn find(fields: Fields, path: Vec<String>) -> Result<(Vec<Step>, &'st
                 return Err(SelectorError::NoFields { of, shape: leaf.as_str() });
             }
         };
+
         if matches!(shape, Rows(_)) {
             steps.iter_mut().for_each(|step| step.enters_list = true);
         }

@@ -50,6 +50,7 @@ pub(super) fn read(acl: &Acl, object: &Object<'_>, grantee: Grantee) -> Result<G
     let services = objects("ServiceIdentities")?.into_iter().map(|identity| service(&identity, grantee));
     let nodes = objects("NodeIdentities")?.into_iter().map(|identity| node(&identity, grantee));
     let templates = objects("TemplatedPolicies")?.into_iter().map(|policy| template(&policy, grantee));
+
     Ok(Grants {
         policies: deduplicate(policies)?,
         roles: deduplicate(roles)?,
@@ -102,6 +103,7 @@ fn role(acl: &Acl, object: &Object<'_>, grantee: Grantee) -> Result<Uuid, Reply>
 fn service(object: &Object<'_>, grantee: Grantee) -> Result<ServiceIdentity, Reply> {
     let service = object.string("ServiceName").map_err(field_error(grantee.kind()))?;
     let datacenters = object.strings("Datacenters").map_err(field_error(grantee.kind()))?;
+
     if service.is_empty() {
         return Err(invalid_request(format!(
             "Service identity is missing the service name field on this {}",
@@ -122,6 +124,7 @@ fn node(object: &Object<'_>, grantee: Grantee) -> Result<NodeIdentity, Reply> {
     let text = |name| object.string(name).map_err(field_error(grantee.kind()));
     let node = text("NodeName")?;
     let datacenter = text("Datacenter")?;
+
     let missing =
         |what| invalid_request(format!("Node identity is missing the {what} field on this {}", grantee.lowercase()));
     if node.is_empty() {

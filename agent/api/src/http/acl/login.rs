@@ -18,18 +18,21 @@ pub(crate) fn login(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan,
     if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
+
     let value = parse_request::<LoginRequest>(call)?;
     let request: LoginRequest = Object::decode(&value).map_err(body_error)?;
     let acl = context.view.store.acl();
     let missing = || Reply::text(403, format!("ACL not found: auth method {:?} not found", request.auth_method));
     let method = Arc::clone(acl.method(&request.auth_method).ok_or_else(missing)?);
     let login = Login { method, bearer: request.bearer_token.into(), meta: request.meta.unwrap_or_default() };
+
     let claims = match Validator::of(&login.method).map_err(|bad| invalid_request(bad.to_string()))? {
         Validator::Jwt(trust) if trust.source().is_none() => {
             trust.claims(login.bearer.reveal(), context.unix_ms / 1000)
         }
         _ => return Ok(Plan::Verify(Box::new(Verification::Login(login)))),
     };
+
     let identity = Identity::Jwt(claims.map_err(|bad| invalid_request(bad.to_string()))?);
     let command = token(acl, &login, &identity, &context.facts.config.datacenter, context.unix_ms)?;
     Ok(Plan::Granted(command, WriteAnswer::Acl(Shown::Plain)))
@@ -42,6 +45,7 @@ pub fn token(acl: &Acl, login: &Login, identity: &Identity, datacenter: &str, un
     if grants == Grants::default() {
         return Err(Reply::text(403, "Permission denied"));
     }
+
     let meta_suffix = if meta.is_empty() { String::new() } else { format!(": {}", serde_json::json!(meta)) };
     let ttl_ms = u64::try_from(method.max_token_ttl.as_millis()).unwrap_or(u64::MAX);
     let token = Token {

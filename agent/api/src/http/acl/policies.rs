@@ -99,6 +99,7 @@ fn check_name(name: &str, old: Option<&Arc<AclPolicy>>) -> Result<(), Reply> {
     if old.is_some_and(|old| old.name == name && old.id == AclPolicy::MANAGEMENT) {
         return Ok(());
     }
+
     if name.is_empty() {
         return invalid("no Name is set");
     }

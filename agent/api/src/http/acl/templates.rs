@@ -35,11 +35,13 @@ pub(crate) fn preview(context: &Context<'_>, call: &Call, name: &str) -> Result<
     require_enabled(context)?;
     let unknown = || Reply::text(400, format!("templated policy {name:?} does not exist"));
     let template = named(require_present(name, "templated policy Name")?).ok_or_else(unknown)?;
+
     let body = parse_request::<Variables>(call)?;
     let given = Object::of(&body).and_then(|object| object.string("Name")).map_err(body_error)?;
     check(template, &given).map_err(|why| {
         Reply::text(400, format!("validation error for templated policy: {:?}: {why}", template.name()))
     })?;
+
     let of = TemplatedPolicy { template, name: given, datacenters: Vec::new() };
     let grants = Grants { templates: vec![of], ..Grants::default() };
     let policies = context.view.store.acl().expanded(&grants, &context.facts.config.datacenter);

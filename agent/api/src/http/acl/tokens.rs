@@ -36,11 +36,13 @@ pub(crate) fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, 
         service: text("servicename"),
         now_ms: context.unix_ms,
     };
+
     let filters = [wanted.policy.is_some(), wanted.role.is_some(), wanted.method.is_some(), wanted.service.is_some()];
     if filters.into_iter().filter(|is_set| *is_set).count() > 1 {
         let text = "can only filter by one of policy, role, serviceName, or methodName at a time";
         return Err(Reply::text(500, text));
     }
+
     options::read(context, call, Query::Acl(AclQuery::Tokens(wanted)))
 }
 

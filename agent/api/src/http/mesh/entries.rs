@@ -35,6 +35,7 @@ pub(crate) fn write(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan,
         }
         error => decode_error(&error),
     })?;
+
     let cas = cas(call)?;
     prepare(&mut entry).and_then(|()| support::check(&entry)).map_err(invalid)?;
     Ok(Plan::Write(Command::Mesh(MeshCommand::Put { entry: Arc::new(entry), cas }), WriteAnswer::Boolean))

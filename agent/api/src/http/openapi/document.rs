@@ -34,6 +34,7 @@ pub(crate) fn document(routes: &[Route]) -> Value {
         let item = paths.entry(route.pattern.template()).or_insert_with(|| json!({}));
         item[route.method.as_str().to_ascii_lowercase()] = operation(route, &mut schemas);
     }
+
     json!({
         "openapi": "3.1.0",
         "info": {

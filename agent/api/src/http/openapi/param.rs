@@ -79,6 +79,7 @@ impl Param {
         let schema = if self.repeatable { json!({"type": "array", "items": item}) } else { item };
         let mut parameter =
             json!({"name": self.name, "in": location, "description": self.description, "schema": schema});
+
         if self.required || location == "path" {
             parameter["required"] = true.into();
         }

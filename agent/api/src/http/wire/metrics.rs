@@ -133,6 +133,7 @@ pub fn dump(report: &Report, telemetry: &Telemetry) -> String {
     let time = &metrics.timestamp;
     let labelled_name =
         |name: &str, labels: &Labels<'_>| labels.values().fold(name.to_owned(), |name, label| name + "." + label);
+
     let mut out = String::new();
     for gauge in &metrics.gauges {
         let _ = writeln!(out, "[{time}][G] '{}': {:.3}", labelled_name(&gauge.name, &gauge.labels), gauge.value);

@@ -132,6 +132,7 @@ impl<'a> From<&'a ServiceQuery> for WireServiceQuery<'a> {
         let Failover { nearest, datacenters, targets } = failover;
         let target = |FailoverTarget { peer, datacenter }: &'a _| WireTarget { peer, datacenter };
         let targets = non_empty(targets).map(|targets| targets.iter().map(target).collect());
+
         Self {
             service,
             sameness_group: "",

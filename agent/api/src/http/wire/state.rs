@@ -107,6 +107,7 @@ impl<'a> WireInstanceHealth<'a> {
             service_id: &check.service_id,
             output: truncate(&check.output, OUTPUT_MAX),
         };
+
         Self {
             node: &instance.node.name,
             service: &service.name,

@@ -114,8 +114,10 @@ impl AgentInvitation for ConfiguredInvitation<'_> {
         let machine =
             machine_id(self.config.data_dir.as_deref()).map_err(|error| Failed::Refused(error.to_string()))?;
         let new = super::request_from(self.client, server, request, machine).await?;
+
         let old = self.saved_settings().unwrap_or_default();
         edit_settings(self.config, |settings| settings.clone_from(&new));
+
         match new.node_name() {
             Some(name) if name != self.config.node_name => Err(Failed::Refused(format!(
                 "the machine's ID has changed, so its name is now {name}: restart the agent"

@@ -131,6 +131,7 @@ impl StateMachine for Dispatcher {
             AgentAction::Leave => return self.handle.leave(deadline).await,
             act => return self.handle.act(act, deadline).await,
         };
+
         match addresses {
             Ok(addresses) if is_configured => self.handle.join_configured(addresses, deadline).await,
             Ok(addresses) => self.handle.join(addresses, deadline).await,
@@ -268,12 +269,14 @@ impl Machine for Dispatcher {
         let Some(root) = view.store.signer() else {
             return Attempt::Unserved(Unserved::NotCaughtUp);
         };
+
         let Certify { service, key } = request;
         let now = clock::unix_ms() / 1000;
         let config = &self.handle.facts.config;
         let root = intermediate::limited(root, &view.store, now);
         let names = ingress::dns_names(&view.store, config, service);
         let signed = authority::certify(&root, &config.datacenter, service, &names, key, now);
+
         let reply = match signed {
             Ok(certificate) => http::connect::signed_with(
                 &certificate,

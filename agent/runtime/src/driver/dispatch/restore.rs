@@ -107,6 +107,7 @@ impl Dispatcher {
         let view = confirmed_view(self, clock::now() + CALL_TIMEOUT).await?;
         authorize::authorize_backup(self, &view, token).map_err(|error| RpcError::Denied(error.to_string()))?;
         let Some(backups) = self.own_backups() else { return Ok(None) };
+
         let source = self.backup_source();
         let save = move || {
             // A save removes the partial files of earlier ones.
@@ -115,6 +116,7 @@ impl Dispatcher {
             backups.save_before_restore(clock::unix_ms(), |file| archive::write(&view, source.clone(), file))
         };
         let saved = tokio::task::spawn_blocking(save).await.map_err(|_stopped| Unserved::Busy)?;
+
         let node = &self.facts().node_name;
         let path = saved.map_err(|error| RpcError::Denied(format!("{node} {error}")))?;
         tracing::info!(path = %path.display(), "saved the data that a restore is to replace");

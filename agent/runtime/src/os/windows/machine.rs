@@ -62,6 +62,7 @@ pub fn host() -> Value {
     let disk = disk();
     let missing = [("memory", &memory), ("cpu", &cpu), ("disk", &disk)].into_iter().filter(|(_, part)| part.is_none());
     let errors = Vec::from_iter(missing.map(|(name, _)| format!("{name}: the system does not report it")));
+
     let host = json!({
         "hostname": host_name(), "uptime": winsafe::GetTickCount64() / 1000, "bootTime": boot_time(),
         "os": "windows", "platform": registry(VERSION_KEY, "ProductName").unwrap_or_default(),

@@ -48,6 +48,7 @@ impl Service {
             return;
         }
         self.state = state;
+
         let controls = ServiceControlAccept::STOP | ServiceControlAccept::SHUTDOWN | ServiceControlAccept::PARAM_CHANGE;
         let is_pending = matches!(state, StartPending | StopPending);
         let _ = self.handle.set_service_status(ServiceStatus {

@@ -58,6 +58,7 @@ impl Signals {
                 sources.push(($signal, Box::new(move |context| receiver.poll_recv(context))));
             }};
         }
+
         for &signal in signals {
             match signal {
                 // At a shutdown, a service also gets the console's event, which would count as a second request.

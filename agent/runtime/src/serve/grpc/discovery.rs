@@ -200,6 +200,7 @@ impl DiscoveryStream {
     fn watch(&self, name: String, target: Target, granted: Permissions) -> Updates {
         let resource = Resource::Rows(target.service().to_owned(), target.datacenter().map(str::to_owned));
         let values = self.watches.subscribe(Some(&self.token), &resource, Some(granted.clone()));
+
         let settings = Arc::clone(&self.settings);
         let mut omitted = 0;
         let updates = values.map(move |data| {
@@ -207,6 +208,7 @@ impl DiscoveryStream {
                 throttled!(warn, "the xDS target {name:?} waits: {reason}");
             }
             let Data::Rows(instances) = data else { return (name.clone(), None) };
+
             let endpoints = Endpoints::of(&target, &instances, &settings, &granted);
             let omitted_before = std::mem::replace(&mut omitted, endpoints.omitted());
             if omitted > omitted_before {

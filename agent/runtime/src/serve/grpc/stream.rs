@@ -149,6 +149,7 @@ impl XdsStream {
     async fn tick(&mut self) -> Result<(), Status> {
         self.report_conditions();
         self.session.tick();
+
         let before = self.denied_services.clone();
         match (self.authorize().await, self.refusal.take()) {
             (Err(status), Some((_, permit))) if self.is_token_resolved => self.refusal = Some((status, permit)),
@@ -160,6 +161,7 @@ impl XdsStream {
         if self.refusal.is_none() && self.pool_token != self.watches.pool.token_of(self.id) {
             self.subscribe_to_snapshots();
         }
+
         // A stream that has had a snapshot follows the intentions without a registration.
         let lacks_intentions = self.lacks_intentions || (self.lacks_registration && self.snapshot.is_none());
         let is_refused = self.refusal.is_some() || (lacks_intentions && self.is_token_resolved);

@@ -44,6 +44,7 @@ pub fn escaped(bytes: &[u8]) -> Option<Vec<u8>> {
     if !line.trim_ascii_end().ends_with(b" HTTP/1.1") || !line.iter().any(needs_escape) {
         return None;
     }
+
     let mut all = Vec::with_capacity(bytes.len() + 64);
     for byte in line {
         match byte {

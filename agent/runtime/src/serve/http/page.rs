@@ -155,6 +155,7 @@ fn translate_consul_path(path: &str) -> Option<String> {
     if VIEWS.contains(&datacenter) {
         return None;
     }
+
     let segments: Vec<&str> = rest.split('/').filter(|segment| !segment.is_empty()).collect();
     Some(match (view, segments.as_slice()) {
         // What follows the id is a tab of Consul's UI.

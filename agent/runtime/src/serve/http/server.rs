@@ -350,6 +350,7 @@ async fn receive_body(
     if kind == Body::Streamed {
         return Ok((None, Some(body)));
     }
+
     let declared = body.size_hint().upper().and_then(|length| usize::try_from(length).ok());
     let permit = match dispatcher.reserve(call, declared.unwrap_or(usize::MAX).min(kind.max(facts))).await {
         Ok(permit) => permit,
@@ -358,6 +359,7 @@ async fn receive_body(
             return Err(exhausted.into());
         }
     };
+
     if !body.is_end_stream() {
         call.body = read_body(body, kind, facts).await?;
     }
@@ -378,6 +380,7 @@ async fn open_stream(
         let _held = &permits;
         match never {}
     };
+
     match source {
         Source::Log { level, json, call } => {
             let lines = dispatcher.monitor.listen(level, json);

@@ -55,6 +55,7 @@ enum WatchUpdate {
 pub(crate) fn open(dispatcher: &Arc<Dispatcher>, subscription: Subscription) -> Result<EventStream, TooManyStreams> {
     let watches = subscription.watches.clone();
     let slot = dispatcher.streams.register(dispatcher.rng().number(), subscription)?;
+
     let (sender, updates) = mpsc::channel(QUEUE_MAX);
     let mut tasks = JoinSet::new();
     for (number, watch) in watches.into_iter().enumerate() {
@@ -65,6 +66,7 @@ pub(crate) fn open(dispatcher: &Arc<Dispatcher>, subscription: Subscription) -> 
             false => tasks.spawn(watch_blocking(dispatcher, number, watch, sender)),
         };
     }
+
     let mut heartbeat = tokio::time::interval(HEARTBEAT);
     heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
     Ok(EventStream { slot, streams: Arc::clone(&dispatcher.streams), updates, heartbeat, _tasks: tasks })

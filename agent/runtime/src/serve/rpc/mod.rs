@@ -483,11 +483,13 @@ async fn state(body: Incoming, dispatcher: &Dispatcher, caller: &PeerConnection)
     let cluster = Some(caller.hello().and_then(|hello| hello.cluster).ok_or(BodyError::Broken)?);
     let encoded = frames.next().await?.ok_or(BodyError::Broken)?;
     let envelope = decode_envelope(&encoded)?;
+
     let mut restore = Restore::new();
     while let Some(chunk) = frames.rest().await? {
         restore.feed(&chunk).map_err(damaged_state)?;
     }
     let store = restore.finish().map_err(damaged_state)?;
+
     let event = Event::Envelope { from, cluster, envelope, state: Some(Box::new(store)) };
     match dispatcher.handle.mailbox.push(Lane::Consensus, event) {
         Ok(()) => Ok(reply(StatusCode::OK, Bytes::new())),

@@ -56,6 +56,7 @@ impl<'a> Aggregates<'a> {
                 .sources
                 .extend(service.meta.get("external-source").map(String::as_str).filter(|name| !name.is_empty()));
             aggregate.checks.extend(statuses.clone());
+
             let proxy = Some(service).filter(|service| service.kind == ServiceKind::ConnectProxy);
             let proxy = proxy.and_then(|service| Proxy::of(service));
             let Some(proxy) = proxy.filter(|proxy| !proxy.destination_service_name.is_empty()) else { continue };

@@ -134,9 +134,11 @@ impl<'a> Overview<'a> {
         let mut nodes = Tally::default();
         let mut services = BTreeMap::new();
         let mut checks = BTreeMap::new();
+
         fn named<'a, 'm>(tallies: &'m mut BTreeMap<&'a str, Tally<'a>>, name: &'a str) -> &'m mut Tally<'a> {
             tallies.entry(name).or_insert_with(|| Tally { name, ..Tally::default() })
         }
+
         for dump in dumps {
             nodes.add(worst(dump.own_checks()));
             for (service, checks) in dump.services_with_checks() {
@@ -146,6 +148,7 @@ impl<'a> Overview<'a> {
                 named(&mut checks, &check.name).add(check.status);
             }
         }
+
         let non_empty =
             |tallies: BTreeMap<_, _>| Some(tallies.into_values().collect::<Vec<_>>()).filter(|all| !all.is_empty());
         Self { nodes: (nodes.total > 0).then_some([nodes]), services: non_empty(services), checks: non_empty(checks) }
