@@ -93,12 +93,14 @@ fn apply_status_with_minimum(bencher: Bencher<'_, '_>, minimum: &str) {
         }
         command
     };
+
     let entry =
         serde_json::json!({"Kind": "service-defaults", "Name": "web", "Meta": {"lictor-min-available": minimum}});
     let entry = lictor_catalog::mesh::ConfigEntry::decode(&entry).expect("an entry").into();
     apply(Command::FeatureLevel(lictor_catalog::command::FEATURE_LEVEL));
     apply(Command::Mesh(lictor_catalog::MeshCommand::Put { entry, cas: None }));
     (0..6000).for_each(|node| drop(apply(status(node, Status::Critical))));
+
     let mut changes = (0..).flat_map(|node| [status(node, Status::Passing), status(node + 6000, Status::Critical)]);
     bencher.with_inputs(|| changes.next().expect("endless")).bench_local_values(apply);
 }

@@ -152,6 +152,7 @@ impl SharedRows {
             .map(|(_, old, new)| [old, new].map(|row| row.cloned().map(AclRow::Role)));
         let tokens =
             differences(&before.tokens, &after.tokens).map(|(_, old, new)| [global(before, old), global(after, new)]);
+
         let acl = policies.chain(roles).chain(tokens).filter_map(|rows| {
             match rows.map(|row| row.map(|row| row.at(Index(0), Index(0)))) {
                 [old, new] if old == new => None,
@@ -159,11 +160,13 @@ impl SharedRows {
                 [old, None] => Some(SharedChange::DeleteAcl(old?.key())),
             }
         });
+
         let entries = differences(old.entries.rows(), self.entries.rows()).filter_map(|rows| match rows {
             (_, Some(old), Some(new)) if old.entry == new.entry => None,
             (_, _, Some(new)) => Some(SharedChange::PutEntry(Arc::clone(&new.entry))),
             (_, old, None) => old.map(|old| SharedChange::DeleteEntry(old.entry.kind(), old.entry.name().to_owned())),
         });
+
         let mut changes: Vec<_> = acl.chain(entries).collect();
         changes.sort_by_key(|change| !matches!(change, SharedChange::DeleteAcl(_)));
         changes

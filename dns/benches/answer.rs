@@ -80,6 +80,7 @@ fn srv_bare(bencher: Bencher<'_, '_>) {
     let owner = Name::from_ascii("web.service.consul.").expect("a name");
     message.add_query(Query::query(owner.clone(), RecordType::SRV));
     let bytes = message.to_vec().expect("encodes");
+
     let mut answers = Vec::new();
     let mut additionals = Vec::new();
     for n in 0..3 {
@@ -88,6 +89,7 @@ fn srv_bare(bencher: Bencher<'_, '_>) {
         answers.push(Record::from_rdata(owner.clone(), 0, srv));
         additionals.push(Record::from_rdata(target, 0, RData::A(A::new(10, 0, 0, n))));
     }
+
     let mut out = Vec::new();
     bencher.bench_local(|| {
         let asked = Message::from_vec(black_box(&bytes)).expect("decodes");

@@ -274,6 +274,7 @@ impl<'a> Context<'a> {
         if matches!(asked.subject, Subject::Outside | Subject::Reverse(_)) {
             return Vec::new();
         }
+
         let is_missing = |key: &Key| {
             key.datacenter.as_deref() != self.row_origin.requested
                 || !self.rows.covers(&key.scope)
@@ -283,6 +284,7 @@ impl<'a> Context<'a> {
             self.aliases.borrow_mut().push(Alias { target: target.clone(), key, ttl, depth: self.depth });
             return Vec::new();
         }
+
         let inner = Context {
             domain: asked.domain(self.settings),
             owner: target,
@@ -294,6 +296,7 @@ impl<'a> Context<'a> {
             ..*self
         };
         let mut records = inner.look_up(&asked, &mut |_| 0).answers;
+
         records.retain(|record| matches!(record.data, RData::A(_) | RData::AAAA(_) | RData::CNAME(_)));
         if !self.limits.edns {
             records.truncate(FOLLOWED_MAX);

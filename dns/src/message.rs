@@ -286,12 +286,14 @@ pub(crate) fn read_decoded(
     let metadata = reply_metadata(&query_header, settings);
     let edns_of_reply = edns.map(|edns| reply_edns(edns, &mut client, settings));
     let dnssec_ok = edns.is_some_and(|edns| edns.flags().dnssec_ok);
+
     if edns.is_some_and(|edns| edns.version() > 0) {
         let mut reply = empty_reply(metadata, ResponseCode::BADVERS);
         reply.queries = vec![query];
         reply.edns = edns_of_reply;
         return Read::Reply(reply);
     }
+
     let asked = Asked::parse(query.name(), query.query_type(), settings);
     Read::Ask(Box::new(Question {
         query_header,
@@ -338,6 +340,7 @@ fn reply_edns(request: &Edns, client: &mut Client, settings: &Settings) -> Edns 
     let mut edns = Edns::new();
     edns.set_max_payload(request.max_payload());
     let options = edns.options_mut();
+
     if let Some(EdnsOption::Subnet(subnet)) = request.option(EdnsCode::Subnet) {
         let mut subnet = *subnet;
         subnet.set_scope_prefix(0);
@@ -348,6 +351,7 @@ fn reply_edns(request: &Edns, client: &mut Client, settings: &Settings) -> Edns 
     {
         options.insert(EdnsOption::NSID(name));
     }
+
     let cookie = request.options().as_ref().iter().find_map(|(_, option)| match option {
         EdnsOption::Unknown(COOKIE, cookie) => cookie.split_first_chunk::<CLIENT_COOKIE>(),
         _ => None,

@@ -11,6 +11,7 @@ pub(crate) fn node(context: &Context<'_>, name: &str) -> Answer {
         // If a node `a.b` exists, then `b.node` is an empty non-terminal, which must not get NXDOMAIN (RFC 8020).
         return if context.rows.has_node_below(name) { context.no_data() } else { context.nx_domain() };
     };
+
     let mut answer = context.no_error();
     if !matches!(
         context.query_type,
@@ -18,6 +19,7 @@ pub(crate) fn node(context: &Context<'_>, name: &str) -> Answer {
     ) {
         return answer;
     }
+
     let ttl = context.settings.node_ttl();
     if context.query_type != RecordType::TXT {
         answer.answers = own_address(context, node, ttl);

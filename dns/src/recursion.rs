@@ -33,6 +33,7 @@ impl Recursion {
         if !settings.recursors.are_set() {
             return Ok(answer);
         }
+
         let is_external = match asked.subject {
             Subject::Outside => answer.code == ResponseCode::Refused,
             Subject::Reverse(_) => answer.code == ResponseCode::NXDomain,
@@ -43,6 +44,7 @@ impl Recursion {
         if is_external {
             return Err(Self::Question);
         }
+
         let mut hosts: Vec<Name> = Vec::new();
         for target in answer.answers.iter().chain(&answer.additionals).filter_map(|record| points_to(&record.data)) {
             let is_resolved = answer.answers.iter().chain(&answer.additionals).any(|record| record.name == *target);

@@ -9,6 +9,7 @@ use std::net::IpAddr;
 pub(crate) fn reverse(context: &Context<'_>, address: IpAddr) -> Answer {
     let (nodes, services) = context.rows.first_at_address(address);
     let datacenter = &context.settings.datacenter;
+
     let node = nodes.iter().find_map(|node| record::node_name(&node.name, datacenter, context.domain));
     let node = node.or_else(|| nodes.first().and_then(|_| record::address_name(address, datacenter, context.domain)));
     let service = || {
@@ -22,6 +23,7 @@ pub(crate) fn reverse(context: &Context<'_>, address: IpAddr) -> Answer {
             Some((record::service_name(&service.name, datacenter, context.domain)?, ttl))
         })
     };
+
     match node.map(|name| (name, context.settings.node_ttl())).or_else(service) {
         None => context.nx_domain(),
         Some((name, ttl)) if matches!(context.query_type, RecordType::PTR | RecordType::ANY) => Answer {

@@ -165,6 +165,7 @@ impl<S: Source, F: CurrentSettings> Server<S, F> {
         let (udp, tcp) = sockets;
         let (pipe, writer) = io::pipe()?;
         let stop_guard = StopOnDrop { stop: Arc::new(Stop { is_set: AtomicBool::new(false), pipe }), _pipe: writer };
+
         tcp.set_nonblocking(true)?;
         let listener = tokio::net::TcpListener::from_std(tcp)?;
         let runtime = tokio::runtime::Handle::current();
@@ -174,10 +175,12 @@ impl<S: Source, F: CurrentSettings> Server<S, F> {
             let thread = std::thread::Builder::new().name("dns".to_owned());
             threads.push(thread.spawn(move || worker.run())?);
         }
+
         tokio::select! {
             () = stop => {}
             never = tcp::accept(listener, Arc::clone(&self.0), admit) => match never {},
         }
+
         drop(stop_guard);
         let join_threads = move || {
             for thread in threads {

@@ -311,6 +311,7 @@ fn endpoint<'a>(context: &Context<'_>, instance: Instance<'a>) -> Endpoint<'a> {
     };
     let own = record::of_family(context, &service.address, tagged);
     let node_address = node::address(context, node);
+
     match (own, own.parse::<IpAddr>(), node_address.parse::<IpAddr>()) {
         // The node's name resolves only to the node's own address.
         ("", _, Ok(address)) if node_address == node.address => Endpoint::Node(address),
@@ -395,11 +396,13 @@ fn srv_records<'a>(context: &Context<'_>, mut instances: impl Iterator<Item = In
             continue;
         }
         let Some((target, additionals)) = target(context, instance, ttl, &mut added) else { continue };
+
         // The WAN address stands for the default port only.
         let wan_port = if context.translates() && port == service.port { translated_port(service) } else { None };
         let data = SRV::new(1, instance.weight, wan_port.unwrap_or(port), target);
         answer.answers.push(Record::from_rdata(context.owner.clone(), ttl, RData::SRV(data)));
         answer.additionals.extend(additionals);
+
         if context.settings.enable_additional_node_meta_txt
             && !instance.node.meta.is_empty()
             && added.meta.insert(&instance.node.name)
@@ -460,6 +463,7 @@ fn target<'a>(
     if let Some(form) = context.port_form {
         return target_below_service(context, form, instance, ttl, added);
     }
+
     let datacenter = context.datacenter();
     let endpoint = endpoint(context, instance);
     if matches!(endpoint, Endpoint::Node(_))
@@ -469,6 +473,7 @@ fn target<'a>(
         let additionals = if is_new { node::glue(context, &name, instance.node, ttl) } else { Vec::new() };
         return Some((name, additionals));
     }
+
     match endpoint {
         Endpoint::Node(address) | Endpoint::Other(address) => {
             let name = record::address_name(address, datacenter, context.domain)?;

@@ -26,6 +26,7 @@ impl Target {
         let (host, number) = with_number.unwrap_or((text, None));
         let plain = || (!host.is_empty()).then(|| Self { service: host.to_owned(), number, ..Self::default() });
         let Some(name) = domain(host).filter(|_| host.contains('.')) else { return plain() };
+
         let asked = Asked::parse(&name, RecordType::SRV, settings);
         let (service, tag, port) = match asked.subject {
             Subject::Service { name, tag } => (name, tag, None),
@@ -33,6 +34,7 @@ impl Target {
             Subject::Outside => return plain(),
             _ => return None,
         };
+
         // ACL rules are case-sensitive.
         let mut labels = host.split('.').map(|label| label.trim_start_matches('_'));
         let service = labels.find(|label| label.eq_ignore_ascii_case(&service)).map_or(service, str::to_owned);

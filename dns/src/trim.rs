@@ -47,11 +47,13 @@ impl SizeLimits {
         let payload_max = edns.map_or(UDP_PLAIN, |edns| usize::from(edns.max_payload())).clamp(UDP_PLAIN, UDP_MAX);
         let is_plain_udp = udp && payload_max == UDP_PLAIN;
         let size_max = answer_max.unwrap_or(MESSAGE_MAX).min(if udp { payload_max } else { MESSAGE_MAX });
+
         let answers_max = if is_plain_udp {
             settings.udp_answer_limit.clamp(1, UDP_PLAIN_ANSWERS)
         } else {
             size_max / if query_type == RecordType::SRV { SRV_MIN } else { ANSWER_MIN }
         };
+
         // One more than may be sent is enough to know that something was cut off.
         let answer_limits = AnswerLimits { answers_max: answers_max + 1, edns: edns.is_some() };
         let compress = !settings.disable_compression;
@@ -114,6 +116,7 @@ impl SizeLimits {
         let mut writer = Writer::begin(reply, self.compress, &mut bytes);
         let mut before = self.size(writer.size());
         let mut space = self.size_max.saturating_sub(before + reply.edns.as_ref().map_or(0, wire::edns_size));
+
         let mut size_of = |record| {
             writer.record(record);
             let after = self.size(writer.size());
@@ -126,6 +129,7 @@ impl SizeLimits {
                 sizes[answer] += size;
             }
         }
+
         let fits = |size: &&usize| {
             let left = space.checked_sub(**size);
             space = left.unwrap_or_default();

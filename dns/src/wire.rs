@@ -93,6 +93,7 @@ impl<'m, 'o> Writer<'m, 'o> {
         self.number(record.record_type().into());
         self.number(record.dns_class.into());
         self.out.extend(record.ttl.to_be_bytes());
+
         let begin = self.out.len();
         self.number(0);
         match &record.data {
@@ -130,6 +131,7 @@ impl<'m, 'o> Writer<'m, 'o> {
             }
             other => self.emit(other),
         }
+
         let length = u16::try_from(self.out.len() - begin - 2).unwrap_or(u16::MAX);
         self.out[begin..begin + 2].copy_from_slice(&length.to_be_bytes());
     }
@@ -148,6 +150,7 @@ impl<'m, 'o> Writer<'m, 'o> {
                 suffix_bytes += 1 + label.len();
             }
         }
+
         let new_labels = name.iter().len() - suffix_labels;
         let uses_pointer = may_point && suffix_labels > 0;
         let begin = self.out.len();
@@ -163,6 +166,7 @@ impl<'m, 'o> Writer<'m, 'o> {
         } else {
             self.out.push(0);
         }
+
         if !self.compress {
             return;
         }

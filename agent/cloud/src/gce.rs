@@ -117,6 +117,7 @@ pub(crate) async fn discover(arguments: &Arguments) -> Result<Vec<String>, Error
     let selector = Selector::new(arguments)?;
     let client = Client::new(&Settings::default())?;
     let lookup = Lookup::new(&client);
+
     let file = CredentialsFile::find(arguments).await?;
     let credential = match &file {
         Some(file) => file.exchange(&lookup.context).await,
@@ -124,6 +125,7 @@ pub(crate) async fn discover(arguments: &Arguments) -> Result<Vec<String>, Error
     };
     let token = credential.map(|credential| Some(credential?.token?.access_token));
     let token = lookup.require(token, "Google credentials", "attach a service account, or add credentials_file=")?;
+
     let project = match arguments.get("project_name") {
         Some(project) => project.to_owned(),
         None => project(&lookup, file.as_ref()).await?,
@@ -131,9 +133,11 @@ pub(crate) async fn discover(arguments: &Arguments) -> Result<Vec<String>, Error
     let endpoint = arguments.get("endpoint").map(str::to_owned);
     let endpoint = endpoint.or_else(|| variable("CLOUDSDK_API_ENDPOINT_OVERRIDES_COMPUTE"));
     let compute = Compute { client, endpoint: endpoint.unwrap_or_else(|| ENDPOINT.to_owned()), project, token };
+
     let filter = arguments.get("zone_pattern").map(|pattern| format!("name eq {pattern}"));
     let zones = compute.list(&["zones"], filter.as_deref(), "items(name),nextPageToken", |zone: Zone| Some(zone.name));
     let searches: Vec<_> = zones.await?.into_iter().map(|zone| compute.addresses(zone, &selector)).collect();
+
     let mut results = stream::iter(searches).buffer_unordered(CONCURRENCY);
     let mut addresses = Vec::new();
     while let Some(found) = results.next().await {

@@ -75,9 +75,11 @@ impl Gossip {
         if check.pings == PINGS {
             return self.finish_check(now, check_id, false);
         }
+
         check.pings += 1;
         let to = check.target.address;
         let ping = Item::Ping { nonce: check.nonce, target: check.target.id };
+
         // Unlike the other checks, a sweep does not follow a failed probe. So it also pings indirectly, in case only
         // the path from this agent is broken.
         if check.purpose == CheckPurpose::Sweep && check.pings > 1 {
@@ -91,6 +93,7 @@ impl Gossip {
                 }
             }
         }
+
         self.send_item(to, &wire::write(&ping));
         self.timers.set(now + PING_PERIOD, Task::Check(check_id));
     }

@@ -208,10 +208,12 @@ impl Gossip {
         let lost = self.cluster.lineage.filter(|_| !self.has_servers());
         self.cluster.history.leave(lost);
         self.out.push(Output::History(self.cluster.history.clone()));
+
         self.announce_leave();
         for identity in std::mem::take(&mut self.probed) {
             self.remove_from_foca(now, identity);
         }
+
         self.table = Table::default();
         self.events = Events::default();
         self.dials.retain(|_, dial| matches!(dial.purpose, DialPurpose::Join { .. } | DialPurpose::Keys { .. }));
@@ -225,6 +227,7 @@ impl Gossip {
         self.updates.clear();
         self.broadcasts.clear();
         self.client_metas.clear();
+
         self.raise_counter(now, self.me().counter);
         self.set_lineage(now, lineage);
     }

@@ -173,6 +173,7 @@ impl Gossip {
         let seal = Seal::new(&config.keys, &config.datacenter, &config.label, config.nonce_seed)?;
         let foca_config = super::swim::config(&config, seal.overhead());
         let foca_rng = rng.split().generator().clone();
+
         let mut gossip = Self {
             foca: Foca::new(me, foca_config.clone(), foca_rng, Codec),
             foca_config,
@@ -219,6 +220,7 @@ impl Gossip {
             rng,
             config,
         };
+
         for (period, task) in [
             (gossip.config.push_pull_period, Task::PushPull),
             (gossip.config.reconnect_period, Task::Reconnect(0)),
@@ -227,6 +229,7 @@ impl Gossip {
             let first = gossip.rng.span(period);
             gossip.timers.set(now + first, task);
         }
+
         gossip.adopt(now, gossip.meta.lineage());
         Ok(gossip)
     }
@@ -544,11 +547,13 @@ impl Gossip {
                 self.note_missing_meta(now, id);
             }
         }
+
         let Some(event) = self.table.refresh(id) else { return };
         if self.cluster.lineage.is_none() {
             let live = self.table.reported(id).filter(|member| member.is_live());
             self.adopt(now, live.and_then(|member| Lineage::of_tags(&member.tags)));
         }
+
         self.changed = true;
         if self.table.reported(id).is_some_and(Member::is_server) {
             // Requests are routed by the list, so this change does not wait for others.

@@ -71,9 +71,11 @@ impl Gossip {
             self.counts.dials_dropped += 1;
             return false;
         }
+
         self.last_id += 1;
         let dial = self.last_id;
         let number = self.rng.number();
+
         // Keys never travel in plain text.
         let protection =
             if matches!(request, Request::Keys { .. }) { Protection::Encrypted } else { Protection::Configured };
@@ -89,6 +91,7 @@ impl Gossip {
         if let DialPurpose::Join { ticket, .. } = purpose {
             message.add_trailer(&self.step_of(ticket, to));
         }
+
         self.charge(now, 0, message.size());
         self.dials.insert(dial, PendingDial { purpose, number });
         self.timers.set(now + self.config.dial_timeout, Task::DialTimeout(dial));
@@ -120,11 +123,13 @@ impl Gossip {
         if self.phase != Phase::Present {
             return;
         }
+
         if let (DialPurpose::Join { ticket, to, .. }, Ok((_, predecessors, _))) = (&purpose, &response) {
             self.note_predecessors(*ticket, *to, predecessors);
         }
         let deferral = if let Ok((Response::Wait, _, deferral)) = &response { *deferral } else { None };
         let response = response.map(|(response, ..)| response);
+
         match purpose {
             DialPurpose::Join { ticket, to, tries } => match deferral {
                 Some(deferral) => self.on_join_deferred(now, ticket, to, deferral),
@@ -153,6 +158,7 @@ impl Gossip {
                 _ => {}
             },
         }
+
         self.flush(now);
     }
 
@@ -173,6 +179,7 @@ impl Gossip {
             Ok(request) => request,
             Err(error) => return self.refuse_envelope(error),
         };
+
         let received = if matches!(content, RequestContent::Deferred) { 0 } else { size };
         let (response, deferral) = match content {
             RequestContent::Decoded(request, ..) if is_unauthenticated && matches!(*request, Request::Keys { .. }) => {
@@ -183,6 +190,7 @@ impl Gossip {
             RequestContent::Unreadable => (Response::Refused(JoinRefused::Unreadable), None),
         };
         self.flush(now);
+
         let protection = if is_unauthenticated { Protection::Configured } else { Protection::Encrypted };
         let payload = wire::write(&Numbered { number, content: &response });
         let mut message = OutgoingMessage::new(Kind::Response, protection, payload);
@@ -193,6 +201,7 @@ impl Gossip {
             (_, Some(deferral)) => message.add_trailer(&(Vec::<Lineage>::new(), deferral)),
             _ => {}
         }
+
         self.charge(now, received, message.size());
         message
     }

@@ -145,6 +145,7 @@ impl Gossip {
         if let Some(refused) = self.pool_mismatch(&state) {
             return Err(refused);
         }
+
         let servers: Vec<_> = state.servers().map(|(address, _)| address).collect();
         if let Some(theirs) = self.lineage_of(&state).filter(|theirs| self.is_foreign(Some(*theirs))) {
             if !self.meta.has_log() || self.kind_of(ticket) != JoinKind::Explicit {
@@ -156,9 +157,11 @@ impl Gossip {
             self.join_done(now, ticket, to, None);
             return Ok(());
         }
+
         self.joins.entry(ticket).and_modify(|join| join.found_servers |= !servers.is_empty());
         self.symptoms.joined();
         let member = state.from.id;
+
         // The join request carried no members. Push them now, since the peer may lack them or have to refute its own
         // failure. A list that is still being merged probably has the peer.
         let is_new = !self.table.get(member).is_some_and(|known| known.is_live()) && !self.is_merging_join();
@@ -247,6 +250,7 @@ impl Gossip {
         if let Some(refused) = self.pool_mismatch(state) {
             return Some(Response::Refused(refused));
         }
+
         let joiner = state.from;
         if joiner.id == self.meta.id {
             // The request is this agent's own, perhaps with an earlier counter, or comes from a copy of its data
@@ -259,18 +263,21 @@ impl Gossip {
                 Response::Refused(JoinRefused::Clone { id, holder, joiner: joiner.address })
             });
         }
+
         if !self.is_allowed(joiner.address) {
             return Some(Response::Refused(JoinRefused::Network(joiner.address.ip())));
         }
         if let Some(response) = self.handle_foreign_join(now, name, state, origin) {
             return Some(response);
         }
+
         if self.is_excluded(&joiner) {
             // Its metadata may be outdated: a server can adopt a newly bootstrapped cluster later than the others.
             if let Some(meta) = state.sender() {
                 self.handle_meta(now, meta, true);
             }
         }
+
         if !self.can_add_member(&joiner) {
             return Some(Response::Refused(JoinRefused::Full));
         }
@@ -284,9 +291,11 @@ impl Gossip {
         if folded(name) == folded(&self.meta.name) {
             return Some(taken(self.me().address));
         }
+
         let same_id = self.table.get(joiner.id).filter(|entry| entry.is_live()).map(|entry| entry.identity);
         let same_name = self.table.named(name).filter(|entry| entry.is_live()).map(|entry| entry.identity);
         let holders: Vec<Identity> = same_name.filter(|identity| identity.id != joiner.id).chain(same_id).collect();
+
         let mut is_checking = false;
         let mut unreachable = Vec::new();
         for holder in holders {
@@ -316,6 +325,7 @@ impl Gossip {
         if is_checking {
             return Some(Response::Wait);
         }
+
         // The name passes to the joiner, so its unreachable holder is declared dead everywhere, not only suspected.
         for holder in unreachable.into_iter().filter(|holder| holder.id != joiner.id) {
             self.apply_update(now, MemberUpdate::down(holder), true);

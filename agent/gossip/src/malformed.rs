@@ -68,11 +68,13 @@ pub fn packet(payload: &[u8]) -> Verdict {
             assert_eq!((again.header, again.updates), (swim.header, swim.updates), "written and read again");
         }
     }
+
     let mut gossip = pair().0;
     let sealed = gossip.seal.wrap(Kind::Packet, payload);
     gossip.packet(NOW, identity(2).address, &sealed);
     let counts = gossip.counts();
     assert_still_runs(&mut gossip, payload.len());
+
     if counts.packets_refused + counts.packets_malformed == 0 {
         Ok(())
     } else {
@@ -96,6 +98,7 @@ pub fn packets() -> Seeds {
     }
     payloads.sort_by_key(Vec::len);
     payloads.dedup();
+
     let names = ["shortest", "short", "long", "longest"];
     let event = wire::write(&Item::Event(sample_event()));
     let mut packet = vec![0, 0];
@@ -103,6 +106,7 @@ pub fn packets() -> Seeds {
     let mut coordinate_packet = vec![0, 0];
     let item = wire::write(&Item::Coordinate(super::vivaldi::origin()));
     assert!(wire::append(&mut coordinate_packet, &item, 1400), "a place fits into a packet");
+
     let step = (payloads.len() - 1) as f64 / (names.len() - 1) as f64;
     names
         .into_iter()

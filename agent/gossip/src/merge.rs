@@ -131,12 +131,14 @@ impl Gossip {
         let id = row.identity.id;
         let known = self.table.get(id).map(|entry| (entry.identity, entry.incarnation, entry.is_live()));
         let is_down = row.state == WireState::Down;
+
         if let Some(meta) = row.meta.as_ref().filter(|meta| self.is_foreign(meta.lineage())) {
             return self.handle_meta(now, meta, false);
         }
         if !self.can_add_member(&row.identity) || (known.is_none() && is_down && !self.is_worth_keeping(&row)) {
             return;
         }
+
         if let Some(meta) = row.meta.as_ref().filter(|meta| meta.id == id) {
             self.handle_meta(now, meta, rebroadcast);
         }
@@ -144,6 +146,7 @@ impl Gossip {
             // What `record_down` stores may be new even if the state is not.
             self.dirty.insert(id);
         }
+
         let update = MemberUpdate::new(row.identity, row.incarnation, row.state.into());
         match known {
             _ if !is_down => {

@@ -53,9 +53,11 @@ impl Gossip {
         if self.missing.next_round.take_if(|at| *at <= now).is_none() {
             return;
         }
+
         let table = &self.table;
         self.missing.due.retain(|id, _| table.lacks_meta(*id));
         let overdue = Vec::from_iter(self.missing.due.iter().filter(|(_, due)| **due <= now).map(|(id, _)| *id));
+
         let requests_max = (table.entries.len() / MEMBERS_PER_REQUEST).clamp(REQUESTS_MIN, REQUESTS_MAX);
         let retry_delay = RETRY_DELAY + self.rng.span(RETRY_DELAY);
         self.missing.paused_until = now + FIRST_DELAY;
@@ -72,6 +74,7 @@ impl Gossip {
                 self.fetch_meta(now, id);
             }
         }
+
         if let Some(due) = self.missing.due.values().min() {
             self.schedule_fetch(*due);
         }

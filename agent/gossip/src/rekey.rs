@@ -172,6 +172,7 @@ impl Gossip {
         if changes && self.is_reserved(now, by) {
             return Err(KeyringError::Busy);
         }
+
         let is_federated = |meta: &super::wire::NodeMeta| meta.tags.contains_key(FEDERATED_TAG);
         if changes
             && dry_run
@@ -181,9 +182,11 @@ impl Gossip {
         {
             return Err(KeyringError::Federated);
         }
+
         let keyring = self.seal.keyring();
         keyring.apply(order, dry_run)?;
         let keys = keyring.keys();
+
         if changes {
             self.key_reservation = dry_run.then(|| (by, now + RESERVATION_TTL));
         }

@@ -81,6 +81,7 @@ impl Gossip {
     {
         let mut effects = FocaEffects::default();
         let is_ok = run(&mut self.foca, &mut effects).is_ok();
+
         for (to, bytes) in effects.sent {
             self.send_swim(now, &to, &bytes);
         }
@@ -99,6 +100,7 @@ impl Gossip {
             };
             self.timers.set(now + after, Task::Foca(timer));
         }
+
         if effects.has_new_identity {
             self.on_new_identity(now);
         }
@@ -140,6 +142,7 @@ impl Gossip {
         if let Message::Ping(number) = header.message {
             self.probing.start(now, *to, number);
         }
+
         let is_ack = matches!(header.message, Message::Ack(_));
         let carries_updates = !matches!(header.message, Message::Announce | Message::Broadcast | Message::TurnUndead);
         let Ok(mut swim) = (SwimMessage { header, updates: Vec::new() }).write() else { return };
@@ -147,6 +150,7 @@ impl Gossip {
             self.append_updates(&mut swim);
         }
         let Ok(length) = u16::try_from(swim.len()) else { return };
+
         let size_max = self.payload_size_max();
         let mut payload = [length.to_be_bytes().as_slice(), &swim].concat();
         if let Some(lineage) = self.cluster.lineage {
@@ -165,6 +169,7 @@ impl Gossip {
         if is_ack && let Some(digest) = self.digest(now) {
             wire::append(&mut payload, &wire::write(&Item::Digest(digest)), size_max);
         }
+
         self.broadcasts.fill(|item| wire::append(&mut payload, item, size_max));
         self.client_metas.fill(|item| wire::append(&mut payload, item, size_max));
         self.send_packet(to.address, &payload);
@@ -206,10 +211,12 @@ impl Gossip {
         if self.phase != Phase::Present || self.is_joining() {
             return;
         }
+
         let Ok(payload) = self.seal.open(Kind::Packet, bytes) else {
             self.counts.packets_refused += 1;
             return;
         };
+
         let is_known =
             |id, revision| self.table.metas.get(&id).is_some_and(|meta: &NodeMeta| meta.revision() >= revision);
         let Some((swim, items)) = wire::split(&payload, is_known) else {
@@ -224,6 +231,7 @@ impl Gossip {
             self.counts.packets_malformed += 1;
             return;
         };
+
         let lineage =
             items.iter().find_map(|item| if let Item::Cluster(lineage) = item { Some(*lineage) } else { None });
         if let Some(SwimMessage { header, .. }) = &swim
@@ -232,6 +240,7 @@ impl Gossip {
             self.counts.packets_refused += u64::from(self.is_foreign(lineage));
             return;
         }
+
         // Leaves first, so that a Down in the same packet is not taken for a failure.
         let (leaves, items): (Vec<_>, Vec<_>) = items.into_iter().partition(|item| matches!(item, Item::Left(_)));
         for item in leaves {
@@ -248,6 +257,7 @@ impl Gossip {
         for item in items {
             self.handle_item(now, from, item);
         }
+
         self.flush(now);
     }
 
@@ -262,6 +272,7 @@ impl Gossip {
         if !is_for_us || !self.can_add_member(&src) {
             return;
         }
+
         if self.check_rejoin(now, src) {
             if swim.header.message == Message::TurnUndead {
                 // It considers this agent dead, too. Rejoining with a new identity lets it accept this agent again.
@@ -277,6 +288,7 @@ impl Gossip {
             }
             return;
         }
+
         self.probing.on_message(&src);
         self.symptoms.received(now);
         if let (Message::Ack(number), Some(coordinate)) = (&swim.header.message, coordinate)
@@ -298,6 +310,7 @@ impl Gossip {
             self.probing.on_ack(number);
             self.symptoms.acknowledged();
         }
+
         self.apply_update(now, MemberUpdate::new(src, swim.header.src_incarnation, State::Alive), true);
         // Updates from an earlier start of a member are ignored: they are outdated.
         let is_current = self.table.get(src.id).is_some_and(|known| known.identity == src);
@@ -312,6 +325,7 @@ impl Gossip {
                 }
             }
         }
+
         self.update_suspicion(now, src.id);
         if (is_current || swim.header.message == Message::TurnUndead) && !self.pass_to_foca(now, swim.header) {
             self.counts.packets_malformed += 1;
@@ -341,9 +355,11 @@ impl Gossip {
             }
             return;
         }
+
         if !self.can_add_member(update.id()) {
             return;
         }
+
         if self.is_full() && self.table.get(id).is_none() {
             if update.state() == State::Down {
                 return;
@@ -351,6 +367,7 @@ impl Gossip {
             // Evict several at once, since finding them takes a pass over all members.
             self.remove_members(now, self.table.longest_down(1 + self.config.members_max / 256));
         }
+
         let Some(transition) = self.table.apply_update(now, &update) else { return };
         self.dirty.insert(id);
         if rebroadcast {
@@ -359,6 +376,7 @@ impl Gossip {
         } else {
             self.updates.remove(Key::MemberUpdate(id));
         }
+
         if transition == Transition::WentDown {
             self.suspicions.remove(&id);
             self.broadcasts.drop_suspicions(id);
@@ -454,6 +472,7 @@ impl Gossip {
         if !self.is_suspect(&identity, incarnation) {
             return;
         }
+
         let has_timer =
             self.suspicions.get(&identity.id).is_some_and(|s| (s.identity, s.incarnation) == (identity, incarnation));
         if !has_timer {
@@ -461,6 +480,7 @@ impl Gossip {
             let suspicion = Suspicion::new(identity, incarnation, now, members, self.config.suspicion_min);
             self.suspicions.insert(identity.id, suspicion);
         }
+
         let Some(suspicion) = self.suspicions.get_mut(&identity.id) else { return };
         let is_new = suspicion.confirm(from);
         let deadline = suspicion.deadline();
@@ -472,6 +492,7 @@ impl Gossip {
             self.urgent = true;
             self.timers.set(deadline.max(now), Task::Suspicion(identity.id));
         }
+
         // The suspicion timeout grows with the cluster, so large clusters run extra checks that can end it early. A
         // check would time out too soon on a WAN, or on an agent with poor local health.
         if let Some(early) = early
@@ -483,6 +504,7 @@ impl Gossip {
             }
             self.sweep(now);
         }
+
         if !has_timer && from != self.meta.id {
             self.maybe_check_suspect(now, identity, incarnation);
         }

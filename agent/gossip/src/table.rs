@@ -226,6 +226,7 @@ impl Table {
         if self.get(id).is_some_and(|entry| rank(update) <= rank(&entry.to_update())) {
             return None;
         }
+
         let was_live = match self.entries.get_mut(&id) {
             None => {
                 self.entries.insert(id, Entry::new(update, now));
@@ -243,6 +244,7 @@ impl Table {
                 was_live
             }
         };
+
         Some(match (was_live, is_live) {
             (false, true) => {
                 self.live_count += 1;
@@ -289,10 +291,12 @@ impl Table {
         let is_excluded = self.is_excluded(&self.get(id)?.identity);
         let entry = self.entries.get_mut(&id)?;
         let meta = self.metas.get(&id);
+
         let digest =
             if is_excluded { Digest::default() } else { Digest::of(entry.identity, meta, entry.digest_state()) };
         self.digest = self.digest.minus(entry.digest).plus(digest);
         entry.digest = digest;
+
         let next = meta.filter(|_| !entry.pruned).map(|meta| Member {
             id,
             name: meta.name.clone(),
@@ -305,6 +309,7 @@ impl Table {
             self.servers.remove(&key);
             self.reported.remove(&key)
         });
+
         if let Some(next) = &next {
             let name = next.name.folded();
             entry.reported = Some(Arc::clone(&name));
@@ -313,6 +318,7 @@ impl Table {
             }
             self.reported.insert((name, id), next.clone());
         }
+
         (last != next).then(|| event(last, next))
     }
 

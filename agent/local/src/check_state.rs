@@ -51,6 +51,7 @@ impl Local {
         let is_same_boot = self.options.boot == state.boot;
         let Some(check) = self.checks.get_mut(&key) else { return false };
         let Some(spec) = check.spec.clone() else { return false };
+
         if let (&Kind::Ttl(ttl), Some(expires_ms)) = (&spec.kind, state.expires_ms) {
             let remaining = Duration::from_millis(expires_ms.saturating_sub(now_ms));
             // A machine that boots with an earlier date cannot tell how long it was off.
@@ -60,6 +61,7 @@ impl Local {
             // A success before a reboot says nothing about the program that runs now.
             return true;
         }
+
         check.critical_since = (state.status == Status::Critical).then_some(now);
         check.row = Arc::new(Check { status: state.status, output: state.output.clone(), ..(*check.row).clone() });
         let row = Arc::clone(&check.row);

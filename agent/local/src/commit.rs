@@ -132,10 +132,12 @@ impl Local {
         if origin == Origin::Api {
             effects.extend(warnings.into_iter().map(Effect::Warn));
         }
+
         service.node = self.node.name.clone();
         let key = service.id.folded();
         let from_file = origin == Origin::File;
         let defined = self.define_tags(&key, &mut service);
+
         let old = self.services.get(&key).map(|entry| Arc::clone(&entry.row));
         let is_unchanged = old.as_ref().is_some_and(|old| **old == service);
         // The id may be spelled in another case now, and readers have it under its exact spelling.
@@ -144,11 +146,13 @@ impl Local {
             Some(old) if is_unchanged => old,
             _ => Arc::new(service),
         };
+
         self.exposure.define(&key, Some(&row));
         let repeated_at = is_unchanged.then_some(now);
         let old_credential = self.credential_of(&key);
         self.services
             .insert(Arc::clone(&key), LocalService { row, token, from_file, is_sidecar: false, defined, repeated_at });
+
         // Another token may be allowed to write what was denied.
         let has_new_token = self.credential_of(&key) != old_credential;
         if has_new_token {
@@ -160,6 +164,7 @@ impl Local {
             }
             self.relabel_checks(&key);
         }
+
         for check in replaced {
             self.remove_check(&check, effects);
         }
@@ -183,6 +188,7 @@ impl Local {
         if !service.is_empty() && !self.services.contains_key(&service) {
             return false;
         }
+
         let old = self.checks.get(&key).cloned();
         let previous = old.as_ref().filter(|old| old.spec.is_some());
         let (status, output, since) = match previous {
@@ -207,6 +213,7 @@ impl Local {
             }
             .with_contact(previous.and_then(|old| old.row.typed_contact())),
         );
+
         let service_name = row.service_name.folded();
         let critical_since = (status == Status::Critical).then(|| since.unwrap_or(now));
         let same_spec = old.as_ref().and_then(|old| old.spec.as_ref()).is_some_and(|existing| **existing == *spec);
@@ -217,11 +224,13 @@ impl Local {
         let last_contact = previous.filter(|_| same_spec).map(|old| old.last_contact).unwrap_or_default();
         let entry = LocalCheck { row, spec: Some(Arc::clone(&spec)), from_file, critical_since, flaps, last_contact };
         self.insert_check(key.clone(), entry);
+
         self.exposure.is_stale = true;
         if let Some(target) = target_of(&spec) {
             self.stale_alias_targets.insert(Arc::clone(&target));
             self.aliases.insert((target, Arc::clone(&key)));
         }
+
         // Registering an unchanged check again must not make it run more often than its interval. A registration
         // shows that its program lives, and so renews a TTL; a reload does not.
         if !same_spec || (origin == Origin::Api && matches!(spec.kind, Kind::Ttl(_))) {

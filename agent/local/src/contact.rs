@@ -177,6 +177,7 @@ impl Local {
             self.remove_port_test(service, effects);
             return None;
         };
+
         let is_direct = |key: &&Key| {
             let check = &self.checks[*key];
             // The outcome of an exposed check is that of its proxy.
@@ -186,6 +187,7 @@ impl Local {
             })
         };
         let direct = Vec::from_iter(self.checks_of(service).filter(is_direct).map(|check| self.contact_of(check)));
+
         if direct.is_empty() {
             return self.schedule_port_test(now, instance, endpoint, effects);
         }
@@ -214,17 +216,20 @@ impl Local {
         if self.contacts.tests.get(&service).is_some_and(|test| test.endpoint != endpoint) {
             self.remove_port_test(&service, effects);
         }
+
         let is_failing = self.is_failing(&service);
         let [tcp_key, udp_key] = [TCP_PREFIX, UDP_PREFIX].map(|prefix| test_key(prefix, &service));
         let test = self.contacts.tests.entry(service).or_insert_with(|| PortTest { endpoint, ..PortTest::default() });
         let (host, port) = &test.endpoint;
         let spec = |key: &Key| monitored::spec(key, &Test::Connect(host.clone(), *port)).ok();
+
         if !is_failing && test.last.contact == Some(Contact::Responds) {
             effects.extend(self.scheduler.end(&tcp_key).map(Effect::Stop));
         } else if !self.scheduler.is_run(&tcp_key) {
             test.last = LastContact::default();
             self.scheduler.begin(instance.name.folded(), now, &tcp_key, Arc::new(spec(&tcp_key)?), None);
         }
+
         let may_serve_udp = is_failing && !test.has_responded && test.last.contact == Some(Contact::Closed);
         if !may_serve_udp {
             test.udp = None;
@@ -234,6 +239,7 @@ impl Local {
                 CheckSpec { kind: Kind::Udp(UdpCheck { address: host_and_port(host, *port) }), ..spec(&udp_key)? };
             self.scheduler.begin(instance.name.folded(), now, &udp_key, Arc::new(spec), None);
         }
+
         let contact = if may_serve_udp { test.udp } else { test.last.contact };
         Some(contact.filter(|_| !test.is_misleading).unwrap_or_default())
     }

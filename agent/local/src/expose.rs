@@ -75,6 +75,7 @@ impl Local {
             return;
         }
         self.review_port_tests();
+
         let Exposure { proxies, inheriting, .. } = &mut self.exposure;
         if self.ports.reserved.is_none() {
             inheriting.retain(|key| proxies.contains_key(key));
@@ -82,6 +83,7 @@ impl Local {
         let exposing = proxies.iter().filter(|(key, proxy)| proxy.expose.checks || inheriting.contains(*key));
         let empty = ExposedChecks { agent_address: self.node.address.clone(), paths: Vec::new() };
         let mut listeners: BTreeMap<Key, _> = exposing.map(|(key, _)| (Arc::clone(key), empty.clone())).collect();
+
         let exposable = self.exposable_checks(listeners.keys());
         let ports = self.assign_check_ports(exposable.keys(), effects);
         for key in std::mem::take(&mut self.exposure.ports).keys().filter(|key| !ports.contains_key(*key)) {
@@ -94,6 +96,7 @@ impl Local {
             listeners.entry(proxy).or_default().paths.push(ExposePath { listener_port: port, ..target.path });
         }
         self.exposure.ports = ports;
+
         if listeners != self.exposure.listeners {
             let proxies = listeners.keys().chain(self.exposure.listeners.keys());
             let ids: Vec<_> = proxies.filter_map(|key| Some(self.services.get(key)?.row.id.clone())).collect();
@@ -102,6 +105,7 @@ impl Local {
             }
             self.exposure.listeners = listeners;
         }
+
         self.store_ports(effects);
     }
 
@@ -136,6 +140,7 @@ impl Local {
         let stored = &self.ports.stored.checks;
         let explicit = self.exposure.proxies.values().flat_map(|proxy| &proxy.expose.paths);
         let mut taken: BTreeSet<u16> = explicit.map(|path| path.listener_port).collect();
+
         let mut ports = BTreeMap::new();
         let mut new = Vec::new();
         for check in checks.cloned() {
@@ -146,6 +151,7 @@ impl Local {
                 _ => new.push(check),
             }
         }
+
         if self.ports.reserved.is_some() {
             taken.extend(stored.values());
         }

@@ -43,6 +43,7 @@ pub fn records() -> Seeds {
         expires_ms: Some(7),
         boot: "b".to_owned(),
     };
+
     vec![
         ("service", Record::Service { service: Box::new(service), token: token.into(), is_sidecar: false }.encode()),
         ("check", Record::Check { spec: Box::new(check.clone()), placement: Placement::Embedded }.encode()),
@@ -85,10 +86,12 @@ fn lives_on(local: &mut Local, effects: Vec<Effect>) {
                 let _ = local.persisted(NOW, ticket, Ok(()), &mut effects);
             }
         }
+
         let Some(now) = due else { break };
         local.timer(now, &mut effects);
         due = local.deadline();
     }
+
     let (services, checks) = local.view();
     assert!(services.keys().all(|id| !id.is_empty()), "services have ids");
     assert!(checks.values().all(|check| &*check.node == "n1"), "checks are of this node");

@@ -71,6 +71,7 @@ impl Local {
         if !self.options.persist || self.ports.reserved.is_some() {
             return;
         }
+
         let in_file = |key: &Key| {
             let entry = self.services.get(key).filter(|entry| entry.from_file && entry.is_sidecar)?;
             Some((Key::clone(key), entry.row.port))
@@ -83,6 +84,7 @@ impl Local {
         if assigned == self.ports.stored {
             return;
         }
+
         let write = match assigned == AssignedPorts::default() {
             true => Write::Remove(record_key()),
             false => Write::Put { key: record_key(), content: Record::Ports(assigned.clone()).encode() },

@@ -38,6 +38,7 @@ impl Local {
         let spec = check.spec.as_ref()?;
         let key = spec.service_id.folded();
         let service = self.services.get(&key)?;
+
         let has_limit =
             |check: &Key| self.checks[check].spec.as_ref().is_some_and(|spec| spec.deregister_after.is_some());
         // A proxy goes with its service, and an alias is also critical during maintenance.
@@ -109,6 +110,7 @@ impl Local {
         self.adopt_tags(&key, &listed.tags);
         // Anti-entropy removes an instance that only the catalog has.
         let service = self.services.get(&key)?;
+
         let age = request.removal_requested_ms().map(|sent| Duration::from_millis(sent.abs_diff(self.unix_ms(now))));
         // Its sender's permission was checked for the service that had this ID in the catalog.
         let output = if request.service_name != service.row.name {
@@ -123,6 +125,7 @@ impl Local {
             effects.push(Effect::Warn(format!("deregistering service {id:?}, as requested through the catalog")));
             self.apply(now, Change::DeregisterService(id.clone()), effects).err()?.to_string()
         };
+
         effects.push(Effect::Warn(format!(
             "service {id:?} is not deregistered as requested through the catalog: {output}"
         )));

@@ -30,6 +30,7 @@ impl Local {
         let check_keys: BTreeSet<Key> =
             services.iter().flat_map(|spec| &spec.checks).chain(&checks).map(|check| check.id.folded()).collect();
         self.remove_undefined(&keys, &check_keys, effects);
+
         // Sidecars without a port come last, so that they avoid the ports of all others.
         let (unassigned, services): (Vec<_>, Vec<_>) = services.into_iter().partition(ServiceSpec::needs_port);
         for mut spec in services.into_iter().chain(unassigned) {
@@ -37,6 +38,7 @@ impl Local {
                 effects.push(Effect::Warn(format!("the sidecar {:?} is left out: {why}", spec.service.id)));
                 continue;
             }
+
             spec.checks.retain(|check| match self.ensure_runnable(check, Origin::File) {
                 Ok(()) => true,
                 Err(why) => {
@@ -44,6 +46,7 @@ impl Local {
                     false
                 }
             });
+
             self.remove_overridden_record(RecordKind::Service, &spec.service.id.folded(), effects);
             for check in &spec.checks {
                 self.remove_overridden_record(RecordKind::Check, &check.id.folded(), effects);
@@ -54,11 +57,13 @@ impl Local {
                 self.mark_sidecar(&key);
             }
         }
+
         for spec in checks {
             if let Err(why) = self.ensure_runnable(&spec, Origin::File) {
                 refused.push((spec.id, why));
                 continue;
             }
+
             self.remove_overridden_record(RecordKind::Check, &spec.id.folded(), effects);
             let id = spec.id.clone();
             let service = spec.service_id.to_string();
@@ -66,6 +71,7 @@ impl Local {
                 refused.push((id, Refused::NoSuchServiceForCheck(service)));
             }
         }
+
         self.settle(now, effects);
         refused
     }
@@ -123,6 +129,7 @@ impl Local {
         let mut writes = Vec::new();
         let mut orphans = Vec::new();
         let mut damaged = false;
+
         for (name, content) in &records {
             match Record::decode(content) {
                 Ok(Record::Service { service, token, is_sidecar }) => {
@@ -152,6 +159,7 @@ impl Local {
                 }
             }
         }
+
         self.ports.reserved = None;
         self.exposure.is_stale = true;
         for state in service_states {
@@ -171,6 +179,7 @@ impl Local {
                 orphans.push(Write::Remove(RecordKey::new(RecordKind::CheckState, &state.id)));
             }
         }
+
         // A record without a service may belong to a damaged one.
         if !damaged {
             writes.extend(orphans);
@@ -178,6 +187,7 @@ impl Local {
         if self.options.persist && !writes.is_empty() {
             effects.push(Effect::Persist { ticket: None, writes });
         }
+
         self.is_restored = true;
         for key in self.checks.keys() {
             self.persist_first_status(key, effects);

@@ -29,6 +29,7 @@ impl ServiceSpec {
         if given.object("Connect")?.is_some_and(|connect| connect.get("SidecarService").is_some()) {
             return Err(SpecError::Service(InvalidService::NestedSidecar));
         }
+
         let proxy = self.sidecar_proxy(&given)?;
         let parent = &self.service;
         let mut fields: Map<String, Value> = given.iter().map(|(key, value)| (key.to_owned(), value.clone())).collect();
@@ -46,6 +47,7 @@ impl ServiceSpec {
         set("Tags", json!(parent.tags), true);
         set("Meta", json!(parent.meta), true);
         set("Token", json!(self.token), true);
+
         let mut sidecar = Self::parse_sidecar(&fields.into()).map_err(|error| match error {
             SpecError::Meta(invalid) => SpecError::SidecarMeta(invalid),
             error => error,
@@ -62,6 +64,7 @@ impl ServiceSpec {
         let mut proxy = Proxy::decode(block)
             .map(Proxy::with_upstream_types)
             .map_err(|error| invalid(format!("Proxy.{}: {}", error.path.unwrap_or_default(), error.cause)))?;
+
         let parent = &self.service;
         let fill = |text: &mut String, default: &str| {
             if text.is_empty() {
@@ -79,6 +82,7 @@ impl ServiceSpec {
                 proxy.local_service_port = parent.port;
             }
         }
+
         proxy.problems(ServiceKind::ConnectProxy).into_iter().next().map_or(Ok(proxy), |problem| Err(invalid(problem)))
     }
 

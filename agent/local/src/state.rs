@@ -247,6 +247,7 @@ impl Local {
             self.settle(now, effects);
             return Ok(Acceptance::Done);
         }
+
         let writes = match self.validate(now, &change)? {
             ChangePlan::Nothing => return Ok(Acceptance::Done),
             ChangePlan::Writes(writes) => writes,
@@ -256,11 +257,13 @@ impl Local {
             self.settle(now, effects);
             return done.map(|()| Acceptance::Done);
         }
+
         if self.needs_disk(&change) {
             let ticket = self.request_write(now, writes, effects).ok_or(Refused::Busy(STAGED_MAX))?;
             self.staged.insert(ticket, change);
             return Ok(Acceptance::Waiting(ticket));
         }
+
         if let Change::DeregisterService(id) = &change {
             self.commit_staged(now, &id.folded(), effects);
         }

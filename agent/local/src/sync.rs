@@ -320,11 +320,13 @@ impl AntiEntropy {
             self.fetch = None;
             self.retry_unanswered(now, rng);
         }
+
         let lost: Vec<_> = self.pushes.extract_if(.., |_, push| is_overdue(push.since)).collect();
         for (_, push) in lost {
             self.push_unanswered(now, push.unit, push.command, local, rng);
         }
         self.dirty.extend(self.failed_pushes.take_due(now, self.members, rng));
+
         while self.delayed_outputs.order.first().is_some_and(|(until, _)| *until <= now) {
             let (_, (service, check)) =
                 self.delayed_outputs.order.pop_first().expect("its first entry was looked at just above");
@@ -334,10 +336,12 @@ impl AntiEntropy {
             // The entry in `until` stays while the check exists: it tells the comparison that the output is due.
             self.dirty.insert(Unit::Service(service));
         }
+
         if self.next_coordinate_sync.is_some_and(|at| at <= now) {
             self.next_coordinate_sync = Some(now + self.coordinate_interval(local.unix_ms(now), rng));
             self.dirty.insert(Unit::Coordinate);
         }
+
         self.advance(now, local, rng, effects);
     }
 
@@ -428,6 +432,7 @@ impl AntiEntropy {
             self.note_withdrawal(key, local);
         }
         self.mark_dirty(touched, local);
+
         if self.leader_known && self.fetch.is_none() && self.next_full_sync.is_some_and(|at| at <= now) {
             let ticket = self.next_ticket();
             self.fetch = Some((ticket, now));
@@ -437,6 +442,7 @@ impl AntiEntropy {
             effects.push(SyncEffect::Fetch { ticket, known: self.fingerprint });
         }
         self.send_queued(now, local, effects);
+
         // Taken out for the loop, which needs `self` mutably.
         let Some(remote) = self.remote.take() else { return };
         let mut busy: BTreeSet<Unit> = self.pushes.values().map(|push| push.unit.clone()).collect();
@@ -445,6 +451,7 @@ impl AntiEntropy {
             if !remote.has_node(local.node()) && self.pushes.values().any(|push| push.unit == Unit::Node) {
                 break;
             }
+
             let Some(unit) = self.dirty.iter().find(|unit| !busy.contains(unit)).cloned() else {
                 let ready = self.order.take_ready();
                 if ready.is_empty() {
@@ -453,6 +460,7 @@ impl AntiEntropy {
                 self.dirty.extend(ready.into_iter().map(Unit::Service));
                 continue;
             };
+
             self.dirty.remove(&unit);
             let Some((command, credential)) = self.next_write(now, &unit, local, &remote, rng) else {
                 if let Unit::Service(key) = &unit
@@ -462,15 +470,18 @@ impl AntiEntropy {
                 }
                 continue;
             };
+
             let ticket = self.next_ticket();
             effects.push(SyncEffect::Push { ticket, command: command.clone(), credential: credential.clone() });
             busy.insert(unit.clone());
             self.pushes.insert(ticket, Push { unit, command, credential, since: now, outdated: false });
         }
         self.remote = Some(remote);
+
         // What has waited for the last additions must not wait until nothing else is left to push.
         self.dirty.extend(self.order.take_ready().into_iter().map(Unit::Service));
         self.send_queued(now, local, effects);
+
         if self.fetch.is_none() && self.pushes.is_empty() {
             self.retries.end_attempt();
             self.failures.prune();

@@ -208,6 +208,7 @@ impl Instance {
         let hosts =
             [wan.address, service.address, node.tagged_addresses.remove("wan").unwrap_or_default(), node.address];
         let host = hosts.into_iter().find(|host| !host.is_empty()).unwrap_or_default();
+
         let health = checks.iter().map(|check| match check.status {
             Status::Passing => Health::Passing,
             Status::Warning => Health::Warning,
@@ -218,6 +219,7 @@ impl Instance {
         let weight = |weights: Weights| {
             if health == Health::Warning && retained.is_none() { weights.warning } else { weights.passing }
         };
+
         Self {
             host: host.trim_matches(['[', ']']).to_owned(),
             port: if wan.port == 0 { service.port } else { wan.port },
@@ -261,11 +263,13 @@ pub(crate) fn catalog_row(HealthEntry { node, service, checks, retained, .. }: H
         },
         ..Default::default()
     };
+
     let check = |Check { id, status, .. }| model::Check { id, status, ..Default::default() };
     let failing = checks.into_iter().map(check).filter(|check| check.status != Status::Passing);
     // The catalog marks a retained instance with a check, which the API hides.
     let marker =
         retained.map(|_| model::Check { kind: "_retained".to_owned(), status: Status::Passing, ..Default::default() });
+
     Some(query::Instance {
         node: Arc::new(model::Node { name: node.name.into(), address: node.address, ..Default::default() }),
         service: Arc::new(service),

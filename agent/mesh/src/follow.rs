@@ -82,6 +82,7 @@ impl<F: FnMut(&Resource) -> W, W: Stream<Item = Data>> SnapshotWatcher<F, W> {
         let mut assembly = Assembly::new(&self.data);
         let result = assembly.snapshot(&self.source, self.is_envoy, self.snapshot.as_ref());
         let Assembly { needs, is_waiting, .. } = assembly;
+
         // An attempt that waits for data has not seen everything that it will need.
         if !is_waiting {
             self.watches.retain(|resource, _| needs.contains(resource));
@@ -91,6 +92,7 @@ impl<F: FnMut(&Resource) -> W, W: Stream<Item = Data>> SnapshotWatcher<F, W> {
             let open = |resource: &Resource| Box::pin(stream::StreamExt::fuse((self.open)(resource)));
             self.watches.entry(resource).or_insert_with_key(open);
         }
+
         match result {
             Ok(snapshot) => {
                 self.incomplete = None;

@@ -26,6 +26,7 @@ impl Intentions {
         }
         let mut sources = BTreeSet::new();
         list.retain(|intention| sources.insert(intention.source_name.clone()));
+
         let mut requires_jwt = false;
         let mut deny_for = |jwt: &mut Option<JwtRequirement>, action: &mut String| {
             let is_required = jwt.take().is_some_and(|jwt| !jwt.providers.is_empty());
@@ -43,6 +44,7 @@ impl Intentions {
                 deny_for(&mut permission.jwt, &mut permission.action);
             }
         }
+
         Self { by_source: list, allows_by_default, requires_jwt }
     }
 

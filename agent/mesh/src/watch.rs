@@ -121,6 +121,7 @@ impl State {
         if self.problems.clear() {
             tracing::info!("reading {} works again", self.resource);
         }
+
         // A stale server may have applied old permissions, and their change would not wake a blocking query.
         if self.reads_stale()
             || matches!(
@@ -130,6 +131,7 @@ impl State {
         {
             watch.set_index(None);
         }
+
         let is_emptied = match (&data, &self.last) {
             (Data::Instances(new, _), Some(Data::Instances(old, _))) => new.is_empty() && !old.is_empty(),
             (Data::Rows(new), Some(Data::Rows(old))) => new.is_empty() && !old.is_empty(),
@@ -140,6 +142,7 @@ impl State {
         if is_emptied && watch.retry_if_recovering() {
             return None;
         }
+
         watch.end_recovery();
         watch.postpone(match (&self.resource, &data) {
             (Resource::MeshGateways(_), Data::Names(names, _)) if !names.is_empty() => GATEWAY_NAMES_INTERVAL,
@@ -156,11 +159,13 @@ impl State {
         {
             return Some(Data::Refused(reason.into()));
         }
+
         if self.problems.set(&reason) {
             tracing::warn!("reading {} fails and is retried: {reason}", self.resource);
         }
         // The agent may return with other settings, such as `translate_wan_addrs`.
         self.buckets = Buckets::default();
+
         match &self.last {
             Some(Data::Instances(instances, extent)) if self.resource.depends_on_wan() => {
                 let outdated = instances.iter().map(|instance| Instance { is_outdated: true, ..instance.clone() });

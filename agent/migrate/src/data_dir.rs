@@ -85,6 +85,7 @@ fn check(file: &Object<'_>) -> Result<Write, FileError> {
         }
         return Err(FileError::NoDefinition(id));
     };
+
     let spec = CheckSpec {
         id,
         name: row.string("Name")?,
@@ -95,6 +96,7 @@ fn check(file: &Object<'_>) -> Result<Write, FileError> {
         token: file.string("Token")?,
         ..CheckSpec::parse_inner(definition)?
     };
+
     // Consul writes an unset duration as "0s" only for a check that was registered on its own.
     let is_standalone = spec.service_id.is_empty() || row.string("Interval")? == "0s" || row.string("Timeout")? == "0s";
     Ok(records::check(&spec, if is_standalone { Placement::Standalone } else { Placement::Embedded }))

@@ -82,6 +82,7 @@ impl Generator<'_> {
     ) {
         let mut targets = ids.iter().map(|id| outbound.chain.targets.get(*id).zip(outbound.instances.get(*id)));
         let Some((target, instances)) = targets.next().flatten() else { return };
+
         let healthy: Vec<_> = targets
             .flatten()
             .filter(|(other, instances)| {
@@ -90,11 +91,13 @@ impl Generator<'_> {
             .collect();
         let can_fail_over = !healthy.is_empty();
         let can_leave_datacenter = healthy.iter().any(|(other, _)| other.datacenter != target.datacenter);
+
         self.origin = format!("the service-resolver {:?} or this proxy's limits for it", target.service);
         let mut cluster = Cluster::new(name.clone(), target.connect_timeout.get());
         cluster.transport_socket = Some(self.outbound_tls(leaf, target));
         cluster.balance(node.load_balancer.as_ref());
         cluster.set_protection(protection);
+
         if can_leave_datacenter
             && protection.passive_check == PassiveHealthCheck::default()
             && protection.failures == FailureCounts::default()
@@ -108,6 +111,7 @@ impl Generator<'_> {
             cluster.check_handshakes();
         }
         cluster.set_protocol(&outbound.chain.protocol);
+
         let only_passing = target.subset.only_passing;
         if outbound.unknown.contains(ids[0]) {
             self.add_eds_cluster(cluster, instances, only_passing);

@@ -221,6 +221,7 @@ impl Generator<'_> {
             (None, Some(server)) if is_http => (server, false),
             _ => return Err(ExtensionError::Server),
         };
+
         let cluster = self.authorization_cluster(&server.target, number, is_grpc)?;
         let timeout = server.target.timeout.get().or_else(|| config.timeout.get()).unwrap_or(TIMEOUT);
         let grpc_service = is_grpc.then(|| GrpcService {
@@ -228,6 +229,7 @@ impl Generator<'_> {
             timeout: Some(timeout.into()),
             initial_metadata: server.initial_metadata,
         });
+
         let stat_prefix = or(&config.stat_prefix, "response").to_owned();
         let include_peer_certificate = config.include_peer_certificate;
         if !is_http {
@@ -235,6 +237,7 @@ impl Generator<'_> {
                 NetworkFilter { stat_prefix, grpc_service, include_peer_certificate, transport_api_version: API_V3 };
             return Ok(filter.pack());
         }
+
         let request = server.authorization_request;
         let response = server.authorization_response;
         let http_service = (!is_grpc).then(|| HttpService {
@@ -249,6 +252,7 @@ impl Generator<'_> {
                 dynamic_metadata_from_headers: patterns(response.dynamic_metadata_from_headers),
             }),
         });
+
         let filter = HttpFilter {
             grpc_service,
             http_service,
@@ -282,12 +286,14 @@ impl Generator<'_> {
                 .and_then(|(.., outbound)| only_cluster(&outbound.chain))
                 .ok_or_else(|| ExtensionError::Upstream(name.clone()));
         }
+
         let address = uri.split_once("://").map_or(&**uri, |(_, address)| address).rsplit_once(':');
         let address = address.map(|(host, port)| (or(host.trim_matches(['[', ']']), "localhost"), port.parse()));
         // The connection has no TLS.
         let Some((host @ ("localhost" | "127.0.0.1" | "::1"), Ok(port))) = address else {
             return Err(ExtensionError::Target);
         };
+
         let suffix = non_default(number).map(|number| format!("_{number}")).unwrap_or_default();
         let mut cluster = Cluster::new(format!("local_ext_authz{suffix}"), timeout.get());
         let endpoint = Some(Endpoint { address: Some(Address::socket(host, port)) });
@@ -296,6 +302,7 @@ impl Generator<'_> {
             vec![LbEndpoint { endpoint, ..LbEndpoint::default() }],
         );
         cluster.set_protocol(if is_grpc { "grpc" } else { "http" });
+
         self.add_cluster(&cluster);
         self.resources.delay_removal(&cluster.name);
         Ok(cluster.name)

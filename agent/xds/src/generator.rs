@@ -81,6 +81,7 @@ impl Resources {
     fn generate(snapshot: &Snapshot) -> Self {
         let mut resources = Self::default();
         resources.warnings.extend(snapshot.warnings.iter().cloned());
+
         let config = snapshot.registration.proxy.config.clone().into_iter().collect();
         let mut settings: Settings = match weak::decode(&config) {
             Ok((settings, _)) => settings,
@@ -90,10 +91,12 @@ impl Resources {
                 return resources;
             }
         };
+
         settings.protocol.make_ascii_lowercase();
         settings.envoy_gateway_bind_tagged_addresses |= settings.envoy_mesh_gateway_bind_tagged_addresses;
         settings.envoy_gateway_bind_addresses.append(&mut settings.envoy_mesh_gateway_bind_addresses);
         settings.envoy_gateway_no_default_bind |= settings.envoy_mesh_gateway_no_default_bind;
+
         // Traces are continued, but never started.
         let tracing = Tracing { random_sampling: Some(Percent::default()) }.encode_to_vec().into();
         let mut generator =
@@ -103,6 +106,7 @@ impl Resources {
             Some(Err(error)) => generator.warn(format!("envoy_listener_tracing_json is ignored: {error}")),
             None => {}
         }
+
         match &snapshot.role {
             Role::Sidecar(sidecar) => generator.sidecar(sidecar),
             Role::Ingress(ingress) => generator.ingress(ingress),
@@ -140,6 +144,7 @@ impl<'a> Generator<'a> {
         let tagged = own.tagged_addresses.iter().filter(|_| settings.envoy_gateway_bind_tagged_addresses);
         let named = tagged.chain(&settings.envoy_gateway_bind_addresses);
         let named = named.map(|(name, bound)| (name.as_str(), bound.address.as_str(), bound.port));
+
         let mut addresses: Vec<_> = (!settings.envoy_gateway_no_default_bind).then_some(default).into_iter().collect();
         for (name, host, port) in named {
             if addresses.iter().all(|known| (known.1, known.2) != (host, port)) {

@@ -93,6 +93,7 @@ impl Generator<'_> {
         let (separate, shared): (Vec<_>, Vec<_>) = offers.iter().partition(|offer| own_certificate(offer).is_some());
         let groups = separate.into_iter().map(|offer| (format!("{port}_{}", offer.name), Some(offer), vec![offer]));
         let groups = groups.chain((!shared.is_empty()).then(|| (port.to_string(), None, shared)));
+
         let chain = |(routes, owner, offers): (String, Option<&OfferedService<'a>>, Vec<&OfferedService<'_>>)| {
             let mut domains = BTreeSet::new();
             let mut plain = Vec::new();
@@ -107,6 +108,7 @@ impl Generator<'_> {
                 }
             }
             self.add_routes(&routes, plain, &optional);
+
             let filter =
                 self.routed_manager(&format!("ingress_upstream_{routes}"), &definition.protocol, &routes).into_filter();
             let chain = FilterChain {
@@ -124,6 +126,7 @@ impl Generator<'_> {
             };
             ((owner.map_or("", |offer| offer.name), chain), routes)
         };
+
         groups.map(chain).unzip()
     }
 }

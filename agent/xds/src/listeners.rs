@@ -215,6 +215,7 @@ impl Generator<'_> {
             };
             self.warn(format!("the intention from {source:?} to {destination:?} denies everything: {problem}"));
         }
+
         let rbac = format!("envoy.filters.http.rbac.{name}");
         let first = self.add_authorization(filters, Stage::BeforeIntentions, is_http);
         if is_http {
@@ -228,6 +229,7 @@ impl Generator<'_> {
                 Arc::default()
             }
         };
+
         if is_http {
             return self.add_http_intentions(&rbac, &intentions);
         }

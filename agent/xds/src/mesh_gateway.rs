@@ -16,6 +16,7 @@ impl Generator<'_> {
         let snapshot = self.snapshot;
         let domain = |datacenter: &str| format!("{datacenter}.internal.{}", snapshot.roots.trust_domain);
         let own = domain(&snapshot.registration.datacenter);
+
         for ((service, subset), target) in services.iter() {
             let dot = if subset.is_empty() { "" } else { "." };
             // Envoy looks the cluster up by the SNI in lower case.
@@ -23,6 +24,7 @@ impl Generator<'_> {
             let cluster = self.plain_cluster(name, target.connect_timeout);
             self.add_eds_cluster(cluster, &target.instances, target.only_passing);
         }
+
         for (datacenter, gateways) in datacenters.iter() {
             let cluster = self.plain_cluster(domain(datacenter), None);
             self.add_gateway_cluster(cluster, gateways, false);
@@ -30,6 +32,7 @@ impl Generator<'_> {
                 self.resources.mark_provisional(&domain(datacenter));
             }
         }
+
         for (name, host, port) in self.gateway_addresses() {
             let mut listener = self.listener(name, host, port, NO_DIRECTION);
             listener.inspect_tls();
@@ -37,6 +40,7 @@ impl Generator<'_> {
                 let stats = format!("mesh_gateway_remote.{name}.{datacenter}");
                 listener.filter_chains.push(self.domain_chain(&stats, &domain(datacenter)));
             }
+
             // The match keeps clients from naming the clusters of the bootstrap, such as the agent's.
             let mut local = self.domain_chain(&format!("mesh_gateway_local.{name}"), &own);
             let by_sni = Any::empty("envoy.extensions.filters.network.sni_cluster.v3.SniCluster");

@@ -23,12 +23,14 @@ pub(crate) fn rules(intentions: &Intentions, roots: &Roots, is_http: bool) -> Ru
         }
         _ => Vec::new(),
     };
+
     let (wildcard, named): (Vec<_>, Vec<_>) =
         intentions.by_source.iter().partition(|intention| intention.source_name == WILDCARD);
     let mut policies: Vec<_> = named
         .iter()
         .map(|intention| (intention.source_name.as_str(), source(roots, &intention.source_name), allowed(intention)))
         .collect();
+
     let unnamed =
         policies.iter().map(|(_, named, _)| Principal { not_id: Some(named.clone().into()), ..Default::default() });
     let ids = [source(roots, WILDCARD)].into_iter().chain(unnamed).collect();
@@ -37,6 +39,7 @@ pub(crate) fn rules(intentions: &Intentions, roots: &Roots, is_http: bool) -> Ru
         None => intentions.allows_by_default.then(any).into_iter().collect(),
     };
     policies.push((WILDCARD, Principal { and_ids: Some(PrincipalSet { ids }), ..Default::default() }, permissions));
+
     let policies = policies.into_iter().filter(|(.., permissions)| !permissions.is_empty());
     let policies = policies.map(|(name, principal, permissions)| {
         (format!("consul-intentions-{name}"), Policy { permissions, principals: vec![principal] })

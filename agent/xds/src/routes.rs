@@ -99,6 +99,7 @@ fn action(chain: &Chain, node: &ChainNode) -> RouteAction {
         let timeout = Some(request_timeout(resolver.request_timeout));
         return RouteAction { timeout, hash_policy, ..RouteAction::to(cluster_name(chain, resolver)) };
     }
+
     let clusters = node.splits.iter().filter_map(|split| {
         let name = cluster_name(chain, chain.nodes.get(&split.next_node)?.resolver.as_ref()?);
         let weight = Some(u32::try_from(split.weight.0).unwrap_or(0));
@@ -107,6 +108,7 @@ fn action(chain: &Chain, node: &ChainNode) -> RouteAction {
         Some(cluster)
     });
     let weighted_clusters = Some(WeightedCluster { clusters: clusters.collect() });
+
     // A route has one timeout, so the longest applies.
     let resolvers = node.splits.iter().filter_map(|split| chain.nodes.get(&split.next_node)?.resolver.as_ref());
     let longest = resolvers.map(|resolver| resolver.request_timeout).max_by_key(|timeout| match timeout.0 {

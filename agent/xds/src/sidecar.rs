@@ -28,11 +28,13 @@ impl<'a> Generator<'a> {
         }
         self.fill_authorization_slots();
         exposed.iter().for_each(|path| self.expose(path));
+
         let mut ordered = Vec::from_iter(upstreams.iter());
         // The first upstream that needs a cluster sets its limits. An implicit one must not do so for another service.
         ordered.sort_by_key(|(upstream, _, Outbound { chain, .. })| {
             !is_bound(upstream) && chain.targets.values().any(|target| target.service != upstream.destination_name)
         });
+
         let mut chains = BTreeMap::new();
         for (upstream, config, outbound) in ordered {
             let address = redirection.as_ref().and_then(|redirection| redirection.address_of(upstream));
@@ -44,6 +46,7 @@ impl<'a> Generator<'a> {
                 }
             }
         }
+
         if let Some(redirection) = redirection {
             self.outbound_listener(&chains, redirection.passes_through);
         }
@@ -128,6 +131,7 @@ impl<'a> Generator<'a> {
         let chain = &outbound.chain;
         let listener = non_default(&*config.envoy_listener_json);
         let mut cluster = non_default(&*config.envoy_cluster_json);
+
         if listener.is_some() && chain.nodes.len().max(chain.targets.len()) > 1 {
             return Err(OverrideError::Chain);
         }
@@ -138,6 +142,7 @@ impl<'a> Generator<'a> {
             self.warn(format!("the upstream {name:?} has no listener: set its LocalBindPort"));
             return Ok(None);
         }
+
         if let Some(text) = cluster {
             self.custom_cluster(text, only_cluster(chain).filter(|_| listener.is_none()), Some((outbound, leaf)))?;
         } else {
@@ -147,10 +152,12 @@ impl<'a> Generator<'a> {
                 upstream.config.get("passive_health_check").map(|check| self.failure_counts(check)).unwrap_or_default();
             self.chain_clusters(outbound, leaf, &Protection { limits, passive_check, failures });
         }
+
         if is_http(&chain.protocol) {
             self.origin = format!("the service-router or service-splitter {:?}", chain.service_name);
             self.add_routes(&name, vec![VirtualHost::for_any_domain(&name, chain_routes(chain))], &[]);
         }
+
         if let Some(text) = listener {
             self.custom_listener(text, None)?;
             return Ok(None);
@@ -178,6 +185,7 @@ impl<'a> Generator<'a> {
             let mut filters = vec![self.tcp_proxy(&stats, RouteAction::to(cluster))];
             (self.add_authorization(&mut filters, Stage::Outbound, false), filters, Vec::new())
         };
+
         if let Err(error) = authorized {
             self.resources.deny(format!("the upstream {name:?} has no listener, as {EXT_AUTHZ} is invalid: {error}"));
             return None;

@@ -17,6 +17,7 @@ impl Generator<'_> {
         let mut chains = Vec::new();
         let mut names = BTreeSet::new();
         let entry = format!("the terminating-gateway {:?}", self.snapshot.registration.service);
+
         for service in services {
             let name = &service.link.service.name;
             let datacenter = service.inbound.leaf.datacenter();
@@ -29,8 +30,10 @@ impl Generator<'_> {
                     self.warn(format!("{sni} names both a service and a subset, and only one is served; rename one"));
                     continue;
                 }
+
                 let only_passing = service.resolver.subsets.get(subset).is_some_and(|subset| subset.only_passing);
                 self.linked_cluster(sni.clone(), service, instances, only_passing);
+
                 let action = RouteAction {
                     auto_host_rewrite: non_default(service.link.auto_host_rewrite),
                     timeout: Some(request_timeout(service.resolver.request_timeout)),
@@ -48,6 +51,7 @@ impl Generator<'_> {
                 ));
             }
         }
+
         self.origin = entry;
         for (name, host, port) in self.gateway_addresses() {
             let mut listener = self.listener(name, host, port, INBOUND);

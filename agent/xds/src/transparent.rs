@@ -32,16 +32,19 @@ impl Generator<'_> {
             name: "envoy.filters.listener.original_dst".to_owned(),
             typed_config: Some(Any::empty("envoy.extensions.filters.listener.original_dst.v3.OriginalDst")),
         });
+
         listener.filter_chains.extend(CLOSED_NETWORKS.map(|(address, bits)| network_chain(address, bits, Vec::new())));
         if passes_through {
             listener.default_filter_chain = self.passthrough_chain();
         }
+
         let chains: Vec<_> = upstreams
             .iter()
             .map(|(address, upstream)| (&*upstream.name, network_chain(*address, 32, upstream.filters.clone())))
             .collect();
         let routes = upstreams.values().flat_map(|upstream| upstream.routes.clone()).collect();
         let encoded = self.add_shared_listener(&listener, &chains, routes);
+
         // A proxy that loses its token cannot learn of `MeshDestinationsOnly`, so it must lose this listener too.
         if passes_through {
             encoded.mark_intentions();
@@ -53,6 +56,7 @@ impl Generator<'_> {
         let idle_timeout = Some(Duration::ZERO.into());
         let limit = Some(u32::MAX);
         let thresholds = vec![Thresholds { max_connections: limit, max_pending_requests: limit, max_requests: None }];
+
         let action = RouteAction { idle_timeout, ..RouteAction::to(ORIGINAL_DESTINATION.to_owned()) };
         let mut filters = vec![self.tcp_proxy(&format!("upstream.{ORIGINAL_DESTINATION}"), action)];
         if let Err(error) = self.add_authorization(&mut filters, Stage::Outbound, false) {
@@ -60,6 +64,7 @@ impl Generator<'_> {
                 .deny(format!("addresses outside the mesh are denied, as {EXT_AUTHZ} cannot check them: {error}"));
             return None;
         }
+
         self.add_cluster(&Cluster {
             discovery_type: Some(ORIGINAL_DST),
             lb_policy: CLUSTER_PROVIDED,

@@ -170,9 +170,11 @@ fn register(register: &Register, store: &Store, permissions: &dyn Authorizer) ->
     if !same || is_probe {
         put_node(node, store, permissions)?;
     }
+
     if let Some(service) = service {
         put_service(&node.name, service, store, permissions)?;
     }
+
     checks.iter().try_for_each(|check| {
         let registered_with = service
             .as_ref()
@@ -362,6 +364,7 @@ impl Query {
             true => read(Resource::Query, &query.name),
             false => Ok(()),
         };
+
         match self {
             Self::KvGet { key } => read(Resource::Key, key)?,
             Self::KvList { prefix } | Self::KvKeys { prefix, .. } if listed => {

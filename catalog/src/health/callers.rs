@@ -47,6 +47,7 @@ impl Store {
         if self.feature_level() < LIVENESS_LEVEL || self.reporters_of(instance).next().is_none() {
             return -1;
         }
+
         let service = called_service(instance);
         let is_proxy = |instance: &Service| instance.kind == ServiceKind::ConnectProxy;
         let mut active = 0_usize;
@@ -64,6 +65,7 @@ impl Store {
                 critical.next().is_some_and(|check| check.is_derived(CALLERS)) && critical.next().is_none(),
             );
         }
+
         let counted = active.saturating_sub(ignored);
         let minimum = self.retention.settings.get(&service).map_or(0, |settings| settings.minimum(counted)).max(1);
         let difference = |allowed: usize, used: usize| allowed.cast_signed() - used.cast_signed();

@@ -227,6 +227,7 @@ impl Store {
             kind: kind.to_owned(),
             ..named(&format!("{kind}:{}", instance.id), name)
         };
+
         let mut takes_verdicts = true;
         let mut contact = Contact::Unknown;
         let (test, created, check, status) = match &subject {
@@ -273,6 +274,7 @@ impl Store {
             }
             Subject::Node | Subject::Check(_) => return None,
         };
+
         let identity = (&node.name, &subject, &check.service_id, &check.service_name, &test);
         let id = mix_encoded(mix(0, created.0), &identity);
         Some(Target { id, subject, test, check, contact, is_recorded: status.is_some(), takes_verdicts })

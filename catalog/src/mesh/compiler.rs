@@ -85,6 +85,7 @@ impl ConfigEntries {
             Some(router) => compiler.router(router)?,
             None => compiler.destination(service, "")?,
         };
+
         let Compiler { protocol, mut effective, mut nodes, targets, .. } = compiler;
         let mut protocol = protocol.unwrap_or_else(|| "tcp".to_owned());
         let resolver = nodes.get(&start_node).and_then(|node| node.resolver.as_ref());
@@ -92,12 +93,14 @@ impl ConfigEntries {
             resolver.is_some() || is_http(&protocol),
             "discovery chain {service:?} uses a protocol {protocol:?} that does not permit advanced routing or splitting behavior"
         );
+
         let is_own = |id| targets.get(id).is_some_and(|target| target.service == *service);
         let default = resolver.is_some_and(|resolver| resolver.default && is_own(&resolver.target));
         if !overrides.protocol.is_empty() && overrides.protocol != protocol {
             protocol.clone_from(&overrides.protocol);
             effective.protocol.clone_from(&protocol);
         }
+
         let own = self.service_defaults(service).filter(|_| detail == Detail::Full);
         let global = self.proxy_defaults().filter(|_| detail == Detail::Full);
         let extensions = [global.map(|all| &all.envoy_extensions), own.map(|own| &own.envoy_extensions)];
@@ -239,6 +242,7 @@ impl<'a> Compiler<'a> {
         if self.nodes.contains_key(&key) {
             return Ok(key);
         }
+
         let is_open = self.open_splitters.contains(&key);
         self.open_splitters.push(key);
         ensure!(!is_open, "detected circular reference: [{}]", self.open_splitters.join(" -> "));
@@ -246,6 +250,7 @@ impl<'a> Compiler<'a> {
             self.open_splitters.len() <= DEPTH_MAX,
             "splitters are nested more than {DEPTH_MAX} deep at {service:?}"
         );
+
         let mut node = ChainNode::default();
         let mut hashing = None;
         for split in &splitter.splits {
@@ -275,11 +280,13 @@ impl<'a> Compiler<'a> {
                 "the splitter of {service:?} has more than {SPLITS_MAX} destinations"
             );
         }
+
         // After the loop, so that other problems are reported first, as by Consul.
         ensure!(
             splitter.splits.iter().all(|split| split.weight.0 >= 0),
             "the splitter of {service:?} has a negative weight"
         );
+
         self.open_splitters.pop();
         node.load_balancer = self.copy(hashing)?;
         Ok(self.add("splitter", qualified(service), node))
@@ -296,6 +303,7 @@ impl<'a> Compiler<'a> {
         if self.nodes.contains_key(&key) {
             return Ok(key);
         }
+
         let mut targets = Vec::new();
         let failover = entry.failover.get(&found.service_subset).or_else(|| entry.failover.get(WILDCARD));
         for reference in failover.into_iter().flat_map(|failover| failover.references()) {
@@ -311,6 +319,7 @@ impl<'a> Compiler<'a> {
                 targets.push(id_of(&self.target(other)?.0));
             }
         }
+
         let meta = self.copy(Some(&entry.meta))?;
         let bare = ServiceResolver { name: entry.name.clone(), meta, ..ServiceResolver::default() };
         let resolver = ChainResolver {
@@ -370,9 +379,11 @@ impl<'a> Compiler<'a> {
             subset.is_empty() || entry.subsets.contains_key(subset),
             "service {service:?} does not have a subset named {subset:?}"
         );
+
         let own = self.entries.service_defaults(service);
         let global = self.entries.proxy_defaults();
         self.charge(|| NAME_COPIES * weight(&[service.as_str(), subset, datacenter, peer].concat()))?;
+
         let external_sni = own.map(|own| &own.external_sni).filter(|sni| !sni.is_empty());
         let external = external_sni.is_some();
         for (what, is_set) in [
@@ -385,18 +396,21 @@ impl<'a> Compiler<'a> {
                 "service {service:?} has an external SNI set; cannot define {what} for external services"
             );
         }
+
         let overrides = &self.request.overrides;
         let mut connect_timeout = if entry.connect_timeout.0 > 0 { entry.connect_timeout } else { CONNECT_TIMEOUT };
         if overrides.connect_timeout.0 > 0 && overrides.connect_timeout != connect_timeout {
             connect_timeout = overrides.connect_timeout;
             self.effective.connect_timeout = overrides.connect_timeout;
         }
+
         let gateways = [own.map(|own| &own.mesh_gateway), global.map(|global| &global.mesh_gateway)];
         let mut gateway = gateways.into_iter().flatten().find(|gateway| !external && !is_default(*gateway));
         if !external && !is_default(&overrides.mesh_gateway) && Some(&overrides.mesh_gateway) != gateway {
             gateway = Some(&overrides.mesh_gateway);
             self.effective.mesh_gateway.clone_from(&overrides.mesh_gateway);
         }
+
         let dialed_directly = own.is_some_and(|own| own.transparent_proxy.dialed_directly)
             || global.is_some_and(|global| global.transparent_proxy.dialed_directly);
         let name = match peer.is_empty() && self.detail == Detail::Full {

@@ -99,11 +99,13 @@ impl Proxy {
                 ("local_request_timeout_ms", json!(service.local_request_timeout_ms.max(0))),
             ],
         );
+
         for (key, value) in &global.config {
             if self.config.get(key).is_none_or(|own| own == "") {
                 self.config.insert(key.clone(), value.clone());
             }
         }
+
         inherit(&mut self.mode, [&service.mode, &global.mode]);
         inherit(&mut self.mesh_gateway, [&service.mesh_gateway, &global.mesh_gateway]);
         inherit(&mut self.transparent_proxy, [&service.transparent_proxy, &global.transparent_proxy]);
@@ -112,6 +114,7 @@ impl Proxy {
         inherit(&mut self.access_logs, [&global.access_logs; 2]);
         // The registration's own extensions are kept, so that a proxy which cannot apply one denies traffic.
         self.envoy_extensions.extend(global.envoy_extensions.iter().chain(&service.envoy_extensions).cloned());
+
         for upstream in self.upstreams.iter_mut().filter(|upstream| upstream.is_service()) {
             upstream.merge(defaults, &registered_gateway);
             inherit(&mut upstream.mesh_gateway, [&self.mesh_gateway; 2]);
@@ -160,9 +163,11 @@ impl Upstream {
                 ],
             );
         }
+
         let protocols =
             [defaults.protocols.get(&self.destination_name).map(String::as_str), Some(defaults.proxy.protocol())];
         inherit_keys(&mut self.config, protocols.map(|protocol| ("protocol", json!(protocol))));
+
         let mode =
             |config: Option<&UpstreamConfig>| config.map(|config| config.mesh_gateway.mode.clone()).unwrap_or_default();
         inherit(&mut self.mesh_gateway.mode, [&mode(own), &registered_gateway.to_owned()]);

@@ -33,6 +33,7 @@ impl ConfigEntries {
         if self.get(kind, name).map(|row| &row.entry) == entry.as_ref() {
             return Ok(());
         }
+
         let mut after = self.clone();
         after.set(kind, name, entry, self.index);
         // An entry of an earlier release may be larger, and can shrink step by step.
@@ -41,6 +42,7 @@ impl ConfigEntries {
             "{kind} {name:?} is too large: reading it would take more than {} MiB; use fewer or shorter values",
             ENTRY_MAX >> 20
         );
+
         let mut checker = Checker::new(&after, Budget::new(WRITE_MAX));
         let result = checker.check_change(self, kind, name);
         // Oversized entries of an earlier release may refer to each other, and one of them has to go first.
@@ -110,6 +112,7 @@ impl<'a> Checker<'a> {
             !entry.is_some_and(is_permissive) || was_permissive || allowed,
             "cannot set MutualTLSMode=permissive because AllowEnablingPermissiveMutualTLS=false in the mesh config entry"
         );
+
         match (kind, entry) {
             (_, Some(ConfigEntry::IngressGateway(gateway))) => {
                 entries.check_name_is_free(kind, name, Kind::TerminatingGateway)?;

@@ -253,6 +253,7 @@ impl IntentionChange {
         })?;
         let empty = || ServiceIntentions { name: name.to_owned(), ..ServiceIntentions::default() };
         let mut entry = entries.service_intentions(name).map_or_else(empty, Clone::clone);
+
         let is_named = |source: &Source, name: &str| source.peer.is_empty() && source.name == name;
         match self {
             Self::Put(intention) => {
@@ -287,6 +288,7 @@ impl IntentionChange {
             }
             Self::DeleteById(id) => entry.sources.retain(|source| source.legacy_id != *id),
         }
+
         entry.normalize();
         if entry.sources.is_empty() {
             return Ok((entry.name, None));

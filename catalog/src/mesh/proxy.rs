@@ -152,9 +152,11 @@ impl Proxy {
             }
             return problems;
         }
+
         if self.destination_service_name == WILDCARD {
             problems.push("Proxy.DestinationServiceName must not be a wildcard for Connect proxy services".to_owned());
         }
+
         let mut destinations = BTreeSet::new();
         let mut addresses = BTreeSet::new();
         for upstream in &self.upstreams {
@@ -173,6 +175,7 @@ impl Proxy {
                 ));
             }
         }
+
         problems.extend(self.access_logs.validate().err().map(|invalid| format!("Proxy.AccessLogs: {invalid}")));
         problems
     }

@@ -86,6 +86,7 @@ fn strings(service: &mut ServiceQuery) -> Vec<(String, &mut String)> {
         service_meta,
         connect: _,
     } = service;
+
     let mut found = vec![(".Service".to_owned(), service), (".Near".to_owned(), near)];
     let lists =
         [(".Failover.Datacenters", &mut failover.datacenters), (".IgnoreCheckIDs", ignore_checks), (".Tags", tags)];
@@ -102,6 +103,7 @@ fn strings(service: &mut ServiceQuery) -> Vec<(String, &mut String)> {
     for (path, map) in [(".NodeMeta", node_meta), (".ServiceMeta", service_meta)] {
         found.extend(map.iter_mut().map(|(key, text)| (format!("{path}[{key}]"), text)));
     }
+
     found
 }
 
@@ -140,6 +142,7 @@ pub fn interpolate<'w>(
             continue;
         }
         filled.push_str(before);
+
         let end = after.find('}').ok_or_else(|| {
             InterpolationError::Format(format!(
                 "parse error at {}: expected \"}}\" but found end of string",
@@ -156,6 +159,7 @@ pub fn interpolate<'w>(
         })?);
         rest = &after[end + 1..];
     }
+
     filled.push_str(rest);
     Ok(filled)
 }

@@ -108,6 +108,7 @@ pub(super) fn run(store: &Store, query: &AclQuery, permissions: &dyn Authorizer)
     };
     let token = |token: &Arc<Token>| AclRow::Token(redacted(token, permissions));
     let method = |method: &Arc<AuthMethod>| AclRow::Method(redacted_method(method, permissions));
+
     let rows: Vec<AclRow> = match query {
         AclQuery::Policies => {
             let mut policies: Vec<_> = acl.policies().cloned().collect();
@@ -149,6 +150,7 @@ pub(super) fn run(store: &Store, query: &AclQuery, permissions: &dyn Authorizer)
         }
         AclQuery::Binding(id) => acl.binding(*id).cloned().map(AclRow::Binding).into_iter().collect(),
     };
+
     (acl.index(), rows.into_iter().map(|row| Linked::of(acl, row)).collect())
 }
 

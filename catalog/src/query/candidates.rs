@@ -65,6 +65,7 @@ pub fn candidates<'a>(
     let own = origin.is_none().then(|| store.services.of_name(&folded(name)));
     let rows = own.into_iter().flatten().chain(endpoints.into_iter().flatten());
     let shows_all = shows_all_instances(permissions);
+
     // The failing checks have the same order, so only the next node with one is looked up.
     let mut next_failing = store.checks.next_failing_node("");
     rows.filter(move |service| shows_all || may_read_instance(permissions, service)).map(move |service| {
@@ -77,6 +78,7 @@ pub fn candidates<'a>(
         if next_failing != Some(&node) {
             return passing;
         }
+
         let candidate = Candidate { checks: checks_of(store, service), ..passing };
         // A partial store has the marker among its checks.
         let has_marker =

@@ -49,6 +49,7 @@ impl EndpointQuery {
         if !permissions.service_read(&self.service) {
             return (index, Vec::new());
         }
+
         let wanted = Wanted { native: false, tags: &self.tags, meta: &self.meta, scan };
         // All rows but gateways serve this service, so their settings need not be parsed for its name.
         let address = store.virtual_address(&self.service);
@@ -98,17 +99,20 @@ impl Store {
         if self.holds_only_endpoints() {
             return self.services().collect();
         }
+
         let name = folded(service);
         let entries = self.config_entries();
         let (entry_kind, kind) = match origin {
             Origin::Mesh => (Kind::TerminatingGateway, ServiceKind::TerminatingGateway),
             Origin::Ingress => (Kind::IngressGateway, ServiceKind::IngressGateway),
         };
+
         let is_gateway = |row: &&ConfigRow| row.entry.kind() == entry_kind;
         let wildcards = entries.referring_to(WILDCARD).filter(is_gateway);
         let wildcards = wildcards.filter(|_| self.matches_wildcard(entry_kind, &name));
         let linked = entries.referring_to(&name).filter(is_gateway).chain(wildcards);
         let gateways: BTreeSet<_> = linked.map(|row| folded(row.entry.name())).collect();
+
         let instances = gateways.iter().flat_map(|gateway| self.services.of_name(gateway));
         let mut rows: Vec<_> = instances.filter(|instance| instance.kind == kind).collect();
         if origin == Origin::Mesh {
@@ -152,6 +156,7 @@ pub(super) fn gateway_services(
     let row = entries.get(Kind::IngressGateway, gateway).or_else(|| entries.get(Kind::TerminatingGateway, gateway));
     let Some(row) = row else { return Ok(Vec::new()) };
     budget.charge(|| entries.weight(row.entry.kind(), gateway))?;
+
     let (wildcards, mut links): (Vec<_>, Vec<_>) =
         links(row).into_iter().partition(|link| link.service.name == WILDCARD);
     let explicit: BTreeSet<_> = links.iter().map(|link| (folded(&link.service.name).into_owned(), link.port)).collect();
@@ -166,6 +171,7 @@ pub(super) fn gateway_services(
             ..wildcard.clone()
         }));
     }
+
     links.retain(|link| permissions.service_read(&link.service.name));
     links.sort_by(|a, b| (&a.service.name, a.port).cmp(&(&b.service.name, b.port)));
     Ok(links)

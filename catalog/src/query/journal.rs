@@ -18,6 +18,7 @@ pub(super) fn entries(
     let kinds = EventKind::ALL.into_iter().filter(|any| kind.is_none_or(|kind| kind == *any));
     let about = about.as_deref().map(folded);
     let every_write = kind.is_some() || about.is_some();
+
     let of_kind = |kind| {
         let mut keys = HashSet::new();
         let mut checks = HashSet::new();
@@ -35,6 +36,7 @@ pub(super) fn entries(
         });
         deduplicated.take(*limit)
     };
+
     let mut found: Vec<_> = kinds.flat_map(of_kind).cloned().collect();
     // Entries of one kind are in order already, and stay so.
     found.sort_by_key(|entry| Reverse(entry.index));

@@ -111,6 +111,7 @@ impl MeshQuery {
         let is_shown = |IntentionRef { entry, source, .. }: &IntentionRef<'_>| {
             reads_source(&source.peer, &source.name, permissions) || permissions.shows(Resource::Intention, &entry.name)
         };
+
         let rows = match self {
             Self::Entry(kind, name) => {
                 let row = entries.get(*kind, name);
@@ -179,6 +180,7 @@ impl MeshQuery {
                 MeshRows::VirtualAddresses(callable.collect())
             }
         };
+
         Ok((entries.index, Rows::Mesh(rows)))
     }
 

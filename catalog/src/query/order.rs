@@ -60,6 +60,7 @@ pub trait Ranked: Sized {
         if near * zones * (100 + OVERLOAD_PERCENT) < all * 100 {
             return 0;
         }
+
         instances.sort_by_key(|instance| !is_own(instance));
         instances.partition_point(is_own)
     }

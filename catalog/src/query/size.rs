@@ -139,6 +139,7 @@ fn mesh(store: &Store, query: &MeshQuery) -> usize {
         let expanded = wildcards.fold(SKIPPED_ROW, usize::saturating_add).saturating_mul(store.sizes().services);
         entries.total_weight(&[Kind::IngressGateway, Kind::TerminatingGateway]).saturating_add(expanded).min(READ_MAX)
     };
+
     match query {
         MeshQuery::Entry(kind, name) => entries.weight(*kind, name),
         MeshQuery::Entries(kind) => entries.total_weight(kind.as_ref().map_or(Kind::ALL, std::slice::from_ref)),

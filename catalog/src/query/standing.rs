@@ -63,6 +63,7 @@ pub(super) fn all<'a>(
         let wanted = instances.filter(|instance| !only_passing || instance.counts_as_passing());
         Vec::from_iter(wanted.map(|instance| standing(store, instance)))
     };
+
     let names = store.services.names();
     let changed = |after: Index| {
         let mut rows = Vec::new();
@@ -79,6 +80,7 @@ pub(super) fn all<'a>(
         Some(Standings { rows, partial: true })
     };
     let whole = || Standings { rows: of(&mut scan.instances_by_name(store)), partial: false };
+
     // A removed service or a change of permissions leaves no index on a service, and so needs a full result.
     let after = after.filter(|after| *after >= store.services.extinct.max(store.acl().index()));
     (index(store), after.and_then(changed).unwrap_or_else(whole))
@@ -94,6 +96,7 @@ fn standing(store: &Store, instance: Instance) -> Standing {
         _ => deciding.max_by_key(|check| Reverse(since(check))),
     };
     let check = check.cloned();
+
     let mut history = check.as_deref().map(|check| history(check).to_vec()).unwrap_or_default();
     // A check of the node may be older than the instance.
     if let Some(check) = check.as_deref().filter(|check| check.service_id.is_empty()) {

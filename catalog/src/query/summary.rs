@@ -53,6 +53,7 @@ impl SummaryQuery {
         for name in gateways {
             links.extend(endpoints::gateway_services(store, name, permissions, budget)?);
         }
+
         let ((index, nodes), consumers) = match (subject.map(folded), scan.filter) {
             (Some(name), RowFilter::Neighbours) => {
                 let consumers = consumers_around(store, &name, permissions);
@@ -61,6 +62,7 @@ impl SummaryQuery {
             (Some(_), _) => (dump::all(store, scan, permissions), consumers(store, permissions)),
             (None, _) => (dump::all(store, scan, permissions), Consumers::new()),
         };
+
         let summary = Summary {
             nodes,
             links,

@@ -172,11 +172,13 @@ pub(super) fn all(store: &Store, permissions: &dyn Authorizer) -> (Index, Vec<Tr
             trouble.since_ms.into_iter().chain(outage_ms.map(|ms| store.clock().saturating_add(ms))).min();
         troubles.push((is_down, trouble));
     }
+
     let by_node = of_nodes.chunk_by(|a, b| folded(&a.node) == folded(&b.node));
     let others = by_node.flat_map(|checks| of_node(store, checks, &Uncounted(permissions)));
     let others =
         others.chain(of_servers(store, &failed_nodes, permissions)).chain(of_agents(store, &failed_nodes, permissions));
     troubles.extend(others.map(|trouble| (false, trouble)));
+
     troubles.sort_by(|a, b| {
         let rank = |(is_down, trouble): &(bool, Trouble)| Reverse((trouble.status, *is_down, trouble.since_ms));
         rank(a).cmp(&rank(b)).then_with(|| a.1.cause.name().cmp(b.1.cause.name()))

@@ -404,6 +404,7 @@ impl Store {
             (None, _) if !new => return Err(AclRefusal::Missing(key)),
             _ => {}
         }
+
         let method = match row {
             AclRow::Token(token) | AclRow::SpelledToken(token, _) => &token.method,
             AclRow::Binding(rule) => &rule.method,
@@ -413,6 +414,7 @@ impl Store {
             return Err(AclRefusal::Missing(AclKey::Method(method.to_owned())));
         }
         self.acl.check_unique(row)?;
+
         let (created, changed) = old.as_ref().map_or((change.index, change.index), AclRow::indexes);
         let same = row.at(created, changed);
         if old.as_ref() == Some(&same) {
@@ -431,6 +433,7 @@ impl Store {
         if !self.acl.remove(key) {
             return false;
         }
+
         if let AclKey::Token(accessor) = key {
             self.revoke_machine(*accessor, change);
         }
@@ -445,6 +448,7 @@ impl Store {
                 self.acl.remove(key);
             }
         }
+
         self.acl_changed(change);
         true
     }

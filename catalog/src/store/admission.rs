@@ -88,6 +88,7 @@ impl Store {
             cost = cost.saturating_add(copies.saturating_mul(tags(service)));
             largest = largest.max(tags(service));
         }
+
         let mut added = BTreeMap::new();
         let fits = cost <= WRITE_MAX
             && checks.all(|(node, check)| {
@@ -101,6 +102,7 @@ impl Store {
                 cost += size + listed;
                 cost <= WRITE_MAX && listed.saturating_mul(size) <= ENTRY_MAX
             });
+
         if fits {
             return Ok(());
         }

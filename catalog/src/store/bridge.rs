@@ -74,6 +74,7 @@ impl Store {
         change: &mut Change,
     ) -> Result<(), Refusal> {
         let consul = self.take_staged(id, count)?;
+
         let mut merged = self.clone();
         let last = consul.highest_index();
         merged.index = consul.index;
@@ -85,10 +86,12 @@ impl Store {
         merged.mesh.entries = consul.mesh.entries;
         merged.kv.carry_over(|_| self.time_ms);
         self.replace(merged, id, change);
+
         if let Some(bridge) = self.bridge.as_mut().map(Arc::make_mut) {
             bridge.phase = Phase::Finished(last);
             bridge.index = change.index;
         }
+
         let sessions: Vec<_> = self.sessions.iter().cloned().collect();
         // Consul does not report the remaining lock-delay, so the longest one is assumed.
         let delay =
@@ -96,6 +99,7 @@ impl Store {
         for key in delayed {
             self.delays.insert(key.as_str().into(), self.time_ms.saturating_add(delay.as_secs() * 1000));
         }
+
         for session in sessions {
             self.adopt_session(Arc::unwrap_or_clone(session), change);
         }

@@ -83,6 +83,7 @@ impl Store {
             // The agent cannot know what the leader and the voters have decided.
             store.drop_checks(&key, &service.id.folded(), |check| !check.is_marker() && !check.is_verdict());
         }
+
         let ids: BTreeSet<_> = own.iter().chain(&listed).map(|service| &service.id).collect();
         for check in checks.filter(|check| check.service_id.is_empty() || ids.contains(&check.service_id)) {
             let is_worse = || self.check(&key, &check.id).is_some_and(|listed| check.status > listed.status);
@@ -90,6 +91,7 @@ impl Store {
                 store.checks.insert(Arc::clone(check));
             }
         }
+
         let selects_tags = matches!(scope, Scope::Prepared(name)
             if query::resolve(self, name).is_some_and(|query| !query.service.tags.is_empty()));
         for service in own {

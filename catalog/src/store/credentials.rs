@@ -23,6 +23,7 @@ impl Store {
         for query in store.prepared.rows().clone().values() {
             store.prepared.insert(Arc::new(PreparedQuery { token: String::new(), ..PreparedQuery::clone(query) }));
         }
+
         // Every field is named, so that a new table needs a decision.
         Self {
             acl: store.acl.without_credentials(),

@@ -72,6 +72,7 @@ impl PartHistory {
         let mut nodes = whole.changed_nodes(&self.nodes).filter(|_| basis(whole, &self.scope) == self.basis)?;
         self.nodes = whole.node_versions();
         let rows = whole.part_on(&self.scope, &nodes).seen_by(permissions);
+
         let mut id = self.versions.back()?.id;
         nodes.retain(|node| {
             let new = digest(&rows, node);
@@ -84,6 +85,7 @@ impl PartHistory {
             }
             old != new
         });
+
         if !nodes.is_empty() {
             self.versions.push_back(Version { id, fingerprint: None, nodes });
         }

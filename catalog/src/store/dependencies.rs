@@ -87,6 +87,7 @@ impl Store {
         if self.nodes.get(&key).is_none() {
             return Err(Refusal::MissingNode { node: node.clone() });
         }
+
         let mut changed = self.dependencies.remove_before(&key, now_ms.saturating_sub(VALID_FOR_MS - 1));
         // The leader sends an empty report while there are misses.
         if on.is_empty() {
@@ -94,6 +95,7 @@ impl Store {
                 changed |= self.dependencies.rows.remove(&miss as &dyn Parts<3>).is_some();
             }
         }
+
         let mut free_slots = if self.feature_level >= EVICTION_LEVEL {
             PER_NODE_MAX
         } else {
@@ -108,6 +110,7 @@ impl Store {
             }
             self.dependencies.insert(names, now_ms);
         }
+
         self.evict_dependencies(&key);
         self.dependencies_changed(changed, change);
         Ok(())

@@ -180,6 +180,7 @@ impl Store {
         let Some(instance) = self.services.get(node, id).filter(|_| is_ranked) else {
             return Liveness::default();
         };
+
         let own = self.checks.of_instance(node, id).iter().filter(|check| !check.is_reachability());
         // If only its node has a failing check, its own have reached it.
         let without_failure = if own.clone().next().is_some() { Contact::Responds } else { Contact::Unknown };
@@ -208,6 +209,7 @@ impl Store {
         if self.retention.settings.get(&name) == new.as_ref() {
             return;
         }
+
         match new {
             Some(new) => self.retention.settings.insert(Arc::clone(&name), new),
             None => self.retention.settings.remove(&name),
@@ -265,6 +267,7 @@ impl Store {
         let Key([node, id]) = key;
         let Some(instance) = self.services.get(node, id) else { return self.departed_row(key) };
         let pool = self.pool_of(instance)?;
+
         let own = self.checks.of_instance(node, id);
         let checks = || self.checks.of_instance(node, "").iter().chain(own);
         let mut state = checks().map(|check| self.state_of(check)).max().unwrap_or_default();
@@ -272,6 +275,7 @@ impl Store {
             let states = self.checks_behind(instance).iter().map(|check| self.state_of(check));
             state = states.filter(|state| *state >= State::Closed).fold(state, State::max);
         }
+
         let mut row = match self.retention.rows.get(key) {
             Some(old) if old.pool == pool => old.clone(),
             _ => {
@@ -285,6 +289,7 @@ impl Store {
                 Row { pool, state, has_passed, failed_ms, ..Row::default() }
             }
         };
+
         let has_returned = row.has_departed();
         match (std::mem::replace(&mut row.state, state), state) {
             (_, State::Passing | State::Maintenance) => row.reachability = None,
@@ -298,6 +303,7 @@ impl Store {
             }
             _ => {}
         }
+
         // Some clients register a service first and its checks later. The time without checks must not count as having
         // passed.
         let is_verdict = if self.feature_level >= LIVENESS_LEVEL { Check::is_verdict } else { Check::is_reachability };
@@ -308,6 +314,7 @@ impl Store {
             row.has_passed = true;
             row.failed_ms = None;
         }
+
         if self.retention.settings_of(&row.pool).is_probed {
             row.reachability = own.iter().find(|check| check.is_reachability()).map(|check| check.status);
         }
@@ -361,11 +368,13 @@ impl Store {
         }
         instances.sort_unstable();
         instances.dedup();
+
         // The entry may remove the last instance that shows an outage.
         let retained =
             instances.iter().filter_map(|key| self.retention.rows.get(key)).filter(|row| row.retained.is_some());
         let outages: BTreeMap<_, _> =
             retained.map(|row| (row.pool.clone(), self.retention.outage_start(&row.pool, self.time_ms))).collect();
+
         for key in instances {
             self.remove_unused_probe(&key, change);
             self.put_row(&key, self.compute_row(&key, change), change);
@@ -374,6 +383,7 @@ impl Store {
             let row = self.retention.rows.get(&key).filter(|row| !row.has_departed());
             self.put_row(&key, row.map(|row| Row { is_expired: true, ..row.clone() }), change);
         }
+
         for pool in std::mem::take(&mut change.pools) {
             self.rebalance(&pool, change);
             let outage = self.retention.outage_start(&pool, self.time_ms).or_else(|| *outages.get(&pool)?);
@@ -408,6 +418,7 @@ impl Store {
         let check = target.check();
         let node = node.folded();
         let key = Key([Arc::clone(&node), check.service_id.folded()]);
+
         let is_probed = |row: &Row| self.retention.settings_of(&row.pool).is_probed;
         // Without `lictor-probe`, a verdict on an address only affects retention, and creates no check.
         if matches!(subject, Subject::Instance(_)) && !self.retention.rows.get(&key).is_some_and(is_probed) {
@@ -415,6 +426,7 @@ impl Store {
             self.edit_row(&key, change, |row| row.reachability = status);
             return self.bump_node(&node, change);
         }
+
         if let Some((status, output, contact)) = decision.result() {
             // Other instances may have failed since the leader has decided.
             if verdict.is_of_callers()
@@ -422,6 +434,7 @@ impl Store {
             {
                 return;
             }
+
             let definition = self.check(&node, &check.id).and_then(|stored| stored.definition.clone());
             let confirms_initial_status =
                 status == check.status && status != Status::Critical && check.output.is_empty();

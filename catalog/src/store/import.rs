@@ -119,11 +119,13 @@ impl Import {
         if index.0 > INDEX_MAX {
             return Err(Damaged::Index);
         }
+
         for (key, index) in tombstones {
             if store.kv.get(&key).is_none() {
                 store.kv.bury(key, Tombstone { index, time_ms: 0 });
             }
         }
+
         for name in store.nodes.rows().clone().keys() {
             // If nodes share an ID, it must find the last by name, as it does after a restore.
             if let Some(row) = store.nodes.remove(name) {
@@ -134,6 +136,7 @@ impl Import {
         for name in store.services.names().clone().keys() {
             store.services.bump(name, index);
         }
+
         for table in [
             &mut store.index,
             &mut store.nodes.index,
@@ -154,6 +157,7 @@ impl Import {
         if !mesh.entries.rows().is_empty() || !mesh.addresses.is_empty() || mesh.rotation.is_some() {
             mesh.entries.index = index;
         }
+
         // Earlier releases would take the certificates of an imported authority for those of servers.
         store.feature_level = FEATURE_LEVEL;
         Ok(store)

@@ -161,6 +161,7 @@ impl Store {
         if critical.is_empty() {
             return Vec::new();
         }
+
         let names = self.services.names();
         let mut counts = HashMap::with_capacity_and_hasher(names.len(), BuildHasherDefault::<DefaultHasher>::default());
         let mut count = |name| *counts.entry(folded(name)).or_default() += 1;
@@ -173,6 +174,7 @@ impl Store {
                 BTreeMap::from_iter(instances).into_values().for_each(&mut count);
             }
         }
+
         names
             .iter()
             .filter(|(name, row)| counts.get(&***name) == Some(&row.instances))
@@ -227,6 +229,7 @@ impl Store {
                 removed_nodes.insert((node.folded(), entry.index), entry.unix_ms);
             }
         }
+
         let mut seen = BTreeSet::new();
         let mut times = BTreeMap::new();
         for entry in self.journal.of(EventKind::Service) {

@@ -231,11 +231,13 @@ impl Store {
         if self.feature_level < MESH_LEVEL || &**name == WILDCARD {
             return;
         }
+
         let has_entry = ADDRESSED_KINDS.iter().any(|kind| self.mesh.entries.get(*kind, name).is_some());
         let is_needed = has_entry || self.services.in_mesh(name).next().is_some();
         if is_needed == self.mesh.addresses.contains_key(name) {
             return;
         }
+
         if is_needed {
             let offset = self.mesh.next_offset();
             self.mesh.addresses.insert(Arc::clone(name), offset);
@@ -279,6 +281,7 @@ impl Store {
         let mut authority = Authority { signing: signing.clone(), ..(*old).clone() };
         let earlier = self.mesh.rotation.as_deref().cloned().unwrap_or_default();
         let mut rotation = Rotation { config: config.clone(), forced: *forced, ..earlier };
+
         if let Some(successor) = successor {
             let refuse = |why: &str| Err(Refusal::Mesh(format!("the root was not replaced: {why}")));
             if successor.predecessor != old.id {
@@ -288,6 +291,7 @@ impl Store {
             if rotation.retired.len() >= RETIRED_MAX {
                 return refuse("too many earlier roots are still trusted; wait for twice the leaf certificate TTL");
             }
+
             rotation.retired.push(RetiredRoot {
                 root: Authority { key: bytes::Bytes::new(), ..(*old).clone() },
                 cross_signed: std::mem::replace(&mut rotation.cross_signed, successor.cross_signed.clone()),
@@ -296,6 +300,7 @@ impl Store {
             authority = Authority { signing: authority.signing, create_index: change.index, ..successor.root.clone() };
             self.forget_provider();
         }
+
         if authority != *old || self.mesh.rotation.as_deref() != Some(&rotation) {
             self.set_ca(authority, rotation, change);
         }

@@ -139,6 +139,7 @@ impl Store {
         if let Some(id) = query.session.filter(|id| self.sessions.get(*id).is_none()) {
             return Err(Refusal::MissingSession { id });
         }
+
         let old = self.prepared.get(query.id);
         let mut row = PreparedQuery {
             create_index: old.map_or(change.index, |old| old.create_index),
@@ -148,6 +149,7 @@ impl Store {
         if old.is_some_and(|old| **old == row) {
             return Ok(());
         }
+
         row.modify_index = change.index;
         self.prepared.insert(Arc::new(row));
         self.prepared_changed(change);

@@ -112,6 +112,7 @@ impl Store {
             }
             _ => return Outcome::Matched(false),
         };
+
         self.secondary.replication = replication.map(Arc::new);
         self.secondary.index = change.index;
         Outcome::Matched(true)

@@ -199,6 +199,7 @@ impl Retention {
                 set.remove(&item);
             }
         }
+
         let pool = self.pools.entry(row.pool.clone()).or_default();
         for (count, applies) in [
             (&mut pool.rows, true),
@@ -208,10 +209,12 @@ impl Retention {
         ] {
             *count = if is_added { *count + usize::from(applies) } else { *count - usize::from(applies) };
         }
+
         let ranked = if row.retained.is_some() { &mut pool.retained } else { &mut pool.spare };
         update(ranked, row.rank().map(|rank| (rank, key.clone())), is_added);
         update(&mut pool.newcomers, row.is_newcomer().then(|| (row.liveness, key.clone())), is_added);
         update(&mut self.expiries, row.expiry_ms().map(|ms| (ms, key.clone())), is_added);
+
         if pool.rows == 0 {
             self.pools.remove(&row.pool);
         }

@@ -127,6 +127,7 @@ impl Store {
         let own_check = |id: &str| {
             self.check(SHARED_NODE, id).filter(|check| check.service_name == *service).ok_or_else(|| gone(id))
         };
+
         match request {
             InstanceChange::Register { instance, checks, replaces_checks } => {
                 let instance = Service { name: service.clone(), ..Service::clone(instance) };

@@ -61,9 +61,11 @@ impl<S: Source, F: CurrentSettings> Handler<S, F> {
         let start = shared.source.moment();
         let settings = (shared.settings)();
         shared.source.asked_by(address);
+
         let transport = if request.protocol() == Protocol::Udp { Transport::Udp } else { Transport::Tcp };
         let client = Client { address: Some(address), ..transport.into() };
         let read = message::read_decoded(request.metadata, query.clone(), request.edns.as_ref(), client, &settings);
+
         let mut rng = rng();
         let mut response = Vec::new();
         let random = &mut |bound| rng.below(bound);
@@ -79,6 +81,7 @@ impl<S: Source, F: CurrentSettings> Handler<S, F> {
                 None => question.give_up(needs, &settings, &mut response),
             }
         }
+
         shared.source.answered(1, start);
         response
     }

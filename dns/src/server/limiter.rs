@@ -28,11 +28,13 @@ impl Limiter {
         if rate == 0 {
             return None;
         }
+
         let mut window = lock(&self.0);
         if window.second != now_unix {
             window.second = now_unix;
             window.answers.clear();
         }
+
         let network = network(client);
         let full = window.answers.len() >= NETWORKS_MAX;
         let is_over = match window.answers.get_mut(&network) {

@@ -66,11 +66,13 @@ impl ReplyCache {
         if self.slots.expire(settings, source.now_unix()) {
             self.replies.clear();
         }
+
         // A cached reply might exceed the size that the rate limiter allows this client.
         if client.answer_max.is_some() || !is_cacheable(message) {
             let read = message::read(message, client, settings);
             return message::respond_with_basis(read, Some(&self.slots), settings, source, rng, out).0;
         }
+
         let (id, key) = message.split_at(ID_LEN);
         let cached =
             self.replies.get_mut(key).filter(|cached| version(source, cached.scope.as_ref()) == Some(cached.version));
@@ -92,6 +94,7 @@ impl ReplyCache {
             Some(cached) => Some(cached.first_choice + cached.encoded.len() as u64),
             None => None,
         };
+
         // Record the first random number and its bound. While replies are being collected, replace it by the next in
         // turn.
         let mut first_random = None;
@@ -114,6 +117,7 @@ impl ReplyCache {
             self.replies.remove(key);
             return outcome;
         }
+
         // A reply that used no random number has only one variant.
         let (bound, first_choice) = first_random.unwrap_or((1, 0));
         if matches!(outcome, Outcome::Replied) && bound <= REPLIES_MAX && out.len() <= REPLY_MAX {

@@ -159,6 +159,7 @@ impl Resolver {
         else {
             return self.refresh(key, message, settings, now).await;
         };
+
         let mut refresh = Box::pin({
             let resolver = self.clone();
             let key = key.clone();
@@ -170,6 +171,7 @@ impl Resolver {
             Ok(Some(reply)) => return Some(reply),
             result => result.is_err(),
         };
+
         if let Some(cached) = self.cache().get_mut(&key).filter(|cached| cached.expires_at.max(cached.retry_at) <= now)
         {
             cached.retry_at = now + RETRY_AFTER;

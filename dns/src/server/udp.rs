@@ -115,12 +115,14 @@ impl<S: Source, F: CurrentSettings> Worker<S, F> {
         let mut replies: Vec<Vec<u8>> = vec![Vec::new(); BatchIo::CAPACITY];
         let mut received: Vec<(usize, Peer)> = Vec::with_capacity(BatchIo::CAPACITY);
         let mut recipients: Vec<Peer> = Vec::with_capacity(BatchIo::CAPACITY);
+
         while !self.stopped() {
             received.clear();
             if let Err(error) = batch_io.receive(&self.socket, &mut queries, &mut received) {
                 self.wait_after(error);
                 continue;
             }
+
             let start = self.shared.source.moment();
             let settings = (self.shared.settings)();
             recipients.clear();
@@ -130,6 +132,7 @@ impl<S: Source, F: CurrentSettings> Worker<S, F> {
                     recipients.push(*peer);
                 }
             }
+
             batch_io.send(&self.socket, &replies, &recipients);
             self.shared.source.answered(recipients.len(), start);
             for reply in &mut replies[..recipients.len()] {

@@ -66,6 +66,7 @@ impl Sts<'_> {
             let own = DefaultCredentialProvider::builder().with_profile(profile.name());
             return own.no_env().no_web_identity().no_ecs().no_imds().build().provide_credential(context).await;
         };
+
         let session = profile.get("role_session_name").unwrap_or("lictor").to_owned();
         let source =
             match ["web_identity_token_file", "credential_source", "source_profile"].map(|key| profile.get(key)) {
@@ -87,6 +88,7 @@ impl Sts<'_> {
                 _ => Err(Error::config_invalid("a role needs exactly one source of credentials")),
             };
         let Some(source) = source? else { return Ok(None) };
+
         // A form, as from AWS's SDKs. reqsign would send a query, which not every service with this API takes.
         let form = form_urlencoded::Serializer::new(String::new())
             .extend_pairs([("Action", "AssumeRole"), ("Version", "2011-06-15")])
@@ -96,6 +98,7 @@ impl Sts<'_> {
         let request =
             Request::post(super::endpoint("sts", region)).header("content-type", "application/x-www-form-urlencoded");
         let request = super::sign(context, &RequestSigner::new("sts", region), &source, request, form).await?;
+
         let response = quick_xml::de::from_reader(&context.http_send(request).await?.body()[..]);
         let Response { assume_role_result } = response.or(Err(Error::unexpected("STS gives no credentials")))?;
         let Keys { access_key_id, secret_access_key, session_token } = assume_role_result.credentials;

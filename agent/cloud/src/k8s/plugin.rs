@@ -75,9 +75,11 @@ async fn run(exec: &Exec, cluster: &Value) -> Result<Credentials, Error> {
     struct ExecCredential {
         status: Credentials,
     }
+
     if exec.interactive_mode == "Always" {
         warn_ignored("interactiveMode: Always", "if the plugin fails without a terminal, use other credentials");
     }
+
     let mut input = json!({"apiVersion": exec.api_version, "kind": "ExecCredential", "spec": {"interactive": false}});
     if exec.provide_cluster_info == Some(true) {
         input["spec"]["cluster"] = cluster.clone();
@@ -85,6 +87,7 @@ async fn run(exec: &Exec, cluster: &Value) -> Result<Credentials, Error> {
     let mut command = Command::new(&exec.command);
     command.args(exec.args.iter().flatten()).env("KUBERNETES_EXEC_INFO", input.to_string());
     command.envs(exec.env.iter().flatten().map(|variable| (&variable.name, &variable.value)));
+
     match serde_json::from_slice(&system::output(&mut command).await?) {
         Ok(ExecCredential { status }) => Ok(status),
         Err(_) => {

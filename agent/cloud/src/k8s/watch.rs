@@ -177,11 +177,13 @@ impl Collection<'_> {
                 }
                 result => result?,
             };
+
             let list: List<'_> = API.decode(&body)?;
             for item in list.items.into_iter().flatten() {
                 let Object { metadata, .. } = API.decode(item.get().as_bytes())?;
                 objects.insert((metadata.namespace, metadata.name), decode(item.get()));
             }
+
             token = list.metadata.r#continue.filter(|token| !token.is_empty());
             count += size;
             if token.is_none() {

@@ -35,6 +35,7 @@ impl Gossip {
         if ours == theirs {
             return None;
         }
+
         if origin.kind == JoinKind::Explicit {
             if origin.has_servers && !self.has_servers() {
                 self.change_cluster(now, theirs);
@@ -45,6 +46,7 @@ impl Gossip {
                 return Some(Response::State(self.full_state()));
             }
         }
+
         // The joiner must not leave its cluster for one that would refuse its name.
         let is_name_taken = folded(name) == folded(&self.meta.name)
             || self.table.named(name).any(|holder| holder.is_live() && holder.identity.address != state.from.address);
@@ -99,6 +101,7 @@ impl Gossip {
             let is_there = |member: &Member| member.address == *address && member.is_server();
             self.cluster.remembered.contains(address) || self.table.members().any(is_there)
         };
+
         // A server that has lost its disk may have founded another cluster, while this one still has its other servers.
         let may_be_former = was_own(&to) || self.cluster.history.had_server_at(to);
         let may_have_servers = self.has_servers() || !self.cluster.has_tried_join;
@@ -107,6 +110,7 @@ impl Gossip {
             JoinKind::Configured if may_be_former && may_have_servers => return false,
             JoinKind::Configured | JoinKind::Explicit => {}
         }
+
         // During an outage, one reused address in the list is no reason to change.
         let is_foreign = |error: &JoinError| matches!(error, JoinError::Refused(JoinRefused::Cluster { .. }));
         let may_return = ticket.failures.iter().filter(|(to, error)| !is_foreign(error) && was_own(to)).count();

@@ -74,6 +74,7 @@ impl Kind {
         if args.is_empty() {
             args = object.strings("ScriptArgs")?;
         }
+
         let node = text("AliasNode")?;
         let service = text("AliasService")?;
         let container = text("DockerContainerID")?;
@@ -83,6 +84,7 @@ impl Kind {
         let grpc = text("GRPC")?;
         let h2ping = text("H2PING")?;
         let unit = text("OSService")?;
+
         // Read all fields, even unused ones, so that a wrong type is always refused.
         let method = text("Method")?;
         let body = text("Body")?;
@@ -93,6 +95,7 @@ impl Kind {
         let grpc_tls = object.boolean("GRPCUseTLS")?;
         // Unlike the others, it defaults to true.
         let h2ping_tls = object.boolean("H2PingUseTLS")? || object.get("H2PingUseTLS").is_none();
+
         let kind = if !node.is_empty() || !service.is_empty() {
             Self::Alias { node, service }
         } else if !args.is_empty() && !container.is_empty() {
@@ -198,6 +201,7 @@ impl Kind {
         if let Err(invalid) = self.validate_protocol() {
             return Some(invalid.to_string());
         }
+
         let (url, target) = match self {
             Self::Http(check) => (Some(&check.url), None),
             Self::Expect { check, .. } => return check.definition_problem(),
@@ -208,6 +212,7 @@ impl Kind {
             Self::H2ping { target, .. } => (None, Some(&**target)),
             _ => (None, None),
         };
+
         let has_port = |target: &str| target.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
         if url.is_some_and(|url| !url.contains("://")) {
             return Some("its URL does not begin with http:// or https://".to_owned());

@@ -16,6 +16,7 @@ pub fn kind(definition: &CheckDefinition) -> Result<Kind, InvalidProtocol> {
     let CheckDefinition { http: url, mut header, method, body, tcp, grpc, udp, .. } = definition.clone();
     header.remove(EXTRA_HEADER);
     let tls = TlsOptions { server_name: definition.tls_server_name.clone(), skip_verify: definition.tls_skip_verify };
+
     let kind = if !url.is_empty() {
         Kind::Http(HttpCheck {
             url,
@@ -40,6 +41,7 @@ pub fn kind(definition: &CheckDefinition) -> Result<Kind, InvalidProtocol> {
     } else {
         Kind::Udp(UdpCheck { address: udp })
     };
+
     kind.with_expect(text("Expect"))
 }
 
@@ -107,6 +109,7 @@ fn describe(kind: Kind, definition: &mut CheckDefinition, extra: &mut Map<String
         }
         _ => return Err(Unsupported::Kind),
     };
+
     definition.tls_server_name = tls.server_name;
     definition.tls_skip_verify = tls.skip_verify;
     Ok(())

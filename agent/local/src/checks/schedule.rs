@@ -144,6 +144,7 @@ impl Checks {
                 Phase::Due(now)
             }
         };
+
         let mut thresholds =
             Thresholds::new(spec.success_before_passing, spec.failures_before_warning, spec.failures_before_critical);
         thresholds.start_from(spec.status.unwrap_or_default());
@@ -237,6 +238,7 @@ impl Checks {
         let ActiveRun { key, pool, holders, started } = self.running.remove(&run)?;
         self.pools[pool].finish(&holders);
         let check = self.scheduled.get_mut(&key)?;
+
         let lacking = if let Outcome::Lacking(what) = outcome { Some(what) } else { None };
         let interval = match check.spec.kind {
             Kind::Alias { .. } => ALIAS_INTERVAL,
@@ -254,6 +256,7 @@ impl Checks {
         if !is_current {
             return None;
         }
+
         let slow_time = Some(now.since(started)).filter(|duration| *duration > QUICK_RUN_MAX).unwrap_or_default();
         check.slow_until = check.slow_until.max(Some(now + slow_time.saturating_mul(SLOW_FACTOR)));
         if let Some(what) = lacking {
@@ -263,6 +266,7 @@ impl Checks {
                 output: format!("Not checked, the status is the last known: {what}"),
             });
         }
+
         match outcome {
             Outcome::Expiring { days, .. } => self.expiring_certificates.insert(Arc::clone(&key), *days),
             _ => self.expiring_certificates.remove(&key),
@@ -312,6 +316,7 @@ impl Checks {
             self.window_start = now;
             self.window_starts = 0;
         }
+
         let mut starts = Vec::new();
         while self.window_starts < STARTS_MAX {
             let limit = if starts.is_empty() { now } else { now + BATCH_WINDOW };
@@ -320,6 +325,7 @@ impl Checks {
             };
             let (_, key) = self.pools[pool].first().cloned().expect("its first entry was looked at just above");
             let check = self.scheduled.get_mut(&key).expect("only known checks are due");
+
             let is_slow = check.slow_until.is_none_or(|until| now < until);
             let mut holders = Vec::from(check.holders());
             holders.retain(|holder| is_slow || *holder != Holder::Slow);
@@ -331,6 +337,7 @@ impl Checks {
                 continue;
             };
             probe.charge_to(&check.service);
+
             self.last_run += 1;
             let run = Run(self.last_run);
             check.phase = Phase::Running(run);

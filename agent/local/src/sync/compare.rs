@@ -68,6 +68,7 @@ impl AntiEntropy {
         if self.needs_read && !self.denied.contains_key(unit) && would_write_tags(key, local, remote) {
             return None;
         }
+
         let mut changed_checks = Vec::new();
         for check in local.checks_of(key) {
             let local_row = &local.checks[check];
@@ -77,6 +78,7 @@ impl AntiEntropy {
                 changed_checks.push(local_row);
             }
         }
+
         let denied = self.denied.get(unit).map(Vec::as_slice).unwrap_or_default();
         let diff = ServiceDiff { key, local, remote, changed_checks: &changed_checks, denied };
         let Some((command, credential)) = diff.next_write() else {
@@ -88,6 +90,7 @@ impl AntiEntropy {
             self.order.finish(key);
             return None;
         };
+
         let withdraws_from = diff.withdraws_from();
         if credential == Credential::HealthReport {
             // Once the report is applied, no difference is left to show the denial.
@@ -116,11 +119,13 @@ impl AntiEntropy {
             self.delayed_outputs.remove(&key);
             return false;
         }
+
         // Servers that have not asked for contacts recognize a closed port by the output, and must learn of it at once.
         let is_closed = |row: &Check| Contact::from_output(&row.kind, &row.output) == Contact::Closed;
         if is_closed(local_row) && !is_closed(remote_row) {
             return true;
         }
+
         let interval = self.options.check_update_interval;
         match self.delayed_outputs.until.get(&key) {
             Some(until) => *until <= now,

@@ -39,6 +39,7 @@ impl AntiEntropy {
         if !self.awaits(ticket) {
             return;
         }
+
         self.fetch = None;
         let applied_during_fetch = std::mem::take(&mut self.applied_during_fetch);
         match result {
@@ -61,6 +62,7 @@ impl AntiEntropy {
                     }
                     FetchResult::Unchanged => self.remote.take().unwrap_or_default(),
                 };
+
                 // After an own write that has failed, the same row is no news.
                 let is_new = self.remote.as_ref().is_some_and(|former| former.node != remote.node);
                 let listed = if is_new { remote.node.as_deref() } else { None };
@@ -82,6 +84,7 @@ impl AntiEntropy {
                 self.retry_unanswered(now, rng);
             }
         }
+
         self.advance(now, local, rng, effects);
     }
 

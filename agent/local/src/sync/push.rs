@@ -68,6 +68,7 @@ impl AntiEntropy {
         if push.outdated {
             self.schedule_full_sync(now);
         }
+
         match result {
             // A token without `node:write` gets this refusal for a removal that has nothing left to do.
             Ok(()) | Err(SyncError::Refused(Refusal::Unknown(_))) => {
@@ -79,6 +80,7 @@ impl AntiEntropy {
                 effects.extend(changed.map(|since| SyncEffect::Told(now.since(since))));
                 self.dirty.extend(self.failed_pushes.take_all());
                 effects.extend(log_line(&push.command).map(SyncEffect::Info));
+
                 self.record_push(push.command, local);
                 if let Unit::Service(key) = &push.unit
                     && self.remote.as_ref().is_some_and(|remote| remote.is_available(key))
@@ -95,6 +97,7 @@ impl AntiEntropy {
                 effects.extend(self.failures.record(now, message).map(SyncEffect::Warn));
             }
         }
+
         self.advance(now, local, rng, effects);
     }
 
@@ -165,6 +168,7 @@ impl AntiEntropy {
                     }
                     _ => format!("{subject}: {error}"),
                 };
+
                 let holder = self.remote.as_ref().and_then(|remote| remote.node.as_deref());
                 if let Unit::Service(key) = &unit {
                     self.order.finish(key);
@@ -178,6 +182,7 @@ impl AntiEntropy {
             }
             SyncError::Denied(_) => {
                 let message = format!("{subject}: {error}; the token is set by {}", credential.source());
+
                 // The sender of a removal request waits for this refusal. The agent's token can only withdraw the request.
                 if let Command::Register(register) = &command
                     && let Some(request) = register.checks.iter().find(|check| check.is_removal_request())
@@ -185,6 +190,7 @@ impl AntiEntropy {
                     let withdrawal = Command::Deregister(Deregister::Check(request.node.clone(), request.id.clone()));
                     self.submit(now, request.service_id.folded(), withdrawal, Credential::Agent);
                 }
+
                 let kind = match unit {
                     Unit::Service(_) => ConditionKind::RegistrationRefused,
                     Unit::Node | Unit::Coordinate => ConditionKind::AgentToken,
@@ -193,6 +199,7 @@ impl AntiEntropy {
                 if credential != Credential::HealthReport {
                     self.note_refusal(unit.clone(), kind, subject, &message);
                 }
+
                 // Another token may be able to write some of it.
                 self.denied.entry(unit.clone()).or_default().push(credential);
                 self.dirty.insert(unit);
@@ -200,6 +207,7 @@ impl AntiEntropy {
                 message
             }
         };
+
         format!("anti-entropy could not write {message}")
     }
 

@@ -57,9 +57,11 @@ impl Assembly<'_> {
         let names = read!(self, Resource::Services, Names);
         let entries = read!(self, Resource::ResolverEntries, ResolverEntries)?;
         let names = names?;
+
         let resolvers: HashMap<_, _> = entries.iter().map(|entry| (folded(&entry.name), entry)).collect();
         let plain = ServiceResolver::default();
         let whole = Subset::default();
+
         let mut targets = Vec::new();
         for service in names.iter() {
             let resolver = resolvers.get(&folded(service)).copied().unwrap_or(&plain);
@@ -77,6 +79,7 @@ impl Assembly<'_> {
                 targets.extend(target.map(|target| Ok((key, target?))));
             }
         }
+
         targets.into_iter().collect()
     }
 

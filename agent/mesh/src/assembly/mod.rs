@@ -147,12 +147,14 @@ impl<'a> Assembly<'a> {
         };
         let roots = read!(self, Resource::Roots, Roots);
         let mesh = or_default(read!(self, Resource::MeshEntry, MeshEntry));
+
         let is_sidecar = registration.kind == ServiceKind::ConnectProxy.as_str();
         // Gateways inherit the extensions of `proxy-defaults`, which are meant for sidecars.
         let is_missing = |extension: &&EnvoyExtension| {
             if is_sidecar { !is_envoy || extension.name != EXT_AUTHZ } else { !extension.is_for_sidecars() }
         };
         let is_denied = self.is_denied_by(registration.proxy.envoy_extensions.iter().filter(is_missing));
+
         let previous = previous.map(|snapshot| &snapshot.role);
         let role = match ServiceKind::parse(&registration.kind) {
             Some(ServiceKind::ConnectProxy) => {
@@ -168,6 +170,7 @@ impl<'a> Assembly<'a> {
                 return Err(Some(SnapshotError::Kind { id: registration.id.clone(), kind: registration.kind.clone() }));
             }
         };
+
         let warnings = std::mem::take(&mut self.warnings).into();
         Ok(Snapshot { registration, roots: roots?, mesh: mesh?, role, warnings })
     }
@@ -205,6 +208,7 @@ impl<'a> Assembly<'a> {
         let previous = if let Some(Role::Sidecar(previous)) = previous { Some(previous) } else { None };
         let inbound = self.inbound(own.identity(), is_denied, previous.is_some())?;
         let roots = read!(self, Resource::Roots, Roots)?;
+
         let mut redirection = None;
         let mut implicit = Vec::new();
         if own.is_transparent() && is_envoy {
@@ -214,6 +218,7 @@ impl<'a> Assembly<'a> {
         } else if own.is_transparent() {
             self.warnings.push("transparent proxying needs Envoy; list the upstreams of this proxy".to_owned());
         }
+
         let context = UpstreamContext { roots: &roots, datacenter: inbound.leaf.datacenter(), is_denied };
         let upstreams = own.proxy.upstreams.iter().chain(&implicit).filter_map(|upstream| {
             let failing_reads = self.failing_reads;
@@ -229,6 +234,7 @@ impl<'a> Assembly<'a> {
         });
         let mut upstreams: Vec<_> = all(upstreams)?;
         self.limit_clusters(&mut upstreams);
+
         let exposed = if is_denied { Arc::default() } else { exposed_paths(own) };
         Ok(Sidecar { inbound, upstreams: upstreams.into(), exposed, redirection })
     }
@@ -244,6 +250,7 @@ impl<'a> Assembly<'a> {
             Ok(settings) if !peer.is_empty() => (settings, Some("peering is not supported".to_owned())),
             Ok(settings) => (settings, None),
         };
+
         let domain = &context.roots.trust_domain;
         let remote = context.remote(datacenter);
         let datacenter = or(datacenter, context.datacenter);
@@ -274,6 +281,7 @@ impl<'a> Assembly<'a> {
             let provisional = (!unknown.is_empty()).then_some(Outbound { unknown, ..empty });
             self.optional(result)?.or(provisional).filter(|_| !context.is_denied)
         };
+
         let outbound = found.unwrap_or_else(|| {
             let cluster = format!("{name}.{DEFAULT}.{datacenter}.unreachable.{domain}");
             direct(name, cluster, &settings, Instances::default(), datacenter)
@@ -396,18 +404,21 @@ impl<'a> Assembly<'a> {
         let overrides = ChainOverrides::default();
         let chain = read!(self, Resource::Chain { service: service.clone(), overrides, datacenter: None }, Chain);
         let resolver = or_default(read!(self, Resource::ResolverEntry(service.clone()), ResolverEntry));
+
         // A chain also has the extensions of `proxy-defaults`, which were already checked with the gateway's.
         let is_own = |extension: &&EnvoyExtension| !gateway.envoy_extensions.contains(extension);
         let is_denied =
             chain.as_ref().is_ok_and(|chain| self.is_denied_by(chain.envoy_extensions.iter().filter(is_own)))
                 || is_denied;
         let inbound = self.inbound(service, is_denied, false);
+
         let resolver = resolver?;
         let subsets = resolver.subsets.iter().map(|(name, subset)| (name.as_str(), subset.filter.as_str()));
         let instances = subsets.chain([("", "")]).map(|(name, filter)| {
             self.instances(service, filter, false, None).map(|instances| (name.to_owned(), instances))
         });
         let instances = all(instances)?;
+
         Ok(LinkedService {
             link: link.clone(),
             inbound: inbound?,
@@ -438,6 +449,7 @@ fn exposed_paths(Registration { proxy, check_source, .. }: &Registration) -> Arc
     let agent = addresses.iter().copied().filter(|address| !address.is_loopback());
     let agent = agent.map(|address| Network(address, if address.is_ipv4() { 32 } else { 128 }));
     let loopback = [Network(Ipv4Addr::new(127, 0, 0, 0).into(), 8), Network(Ipv6Addr::LOCALHOST.into(), 128)];
+
     let exposed = |definition: ExposePath| {
         let clients = loopback.into_iter().chain(agent.clone()).filter(|_| definition.parsed_from_check).collect();
         ExposedPath { definition, clients }
@@ -462,6 +474,7 @@ fn direct(service: &str, name: String, settings: &UpstreamConfig, instances: Ins
     };
     let service = service.to_owned();
     let datacenter = datacenter.to_owned();
+
     let resolver = ChainResolver { connect_timeout, target: name.clone(), ..ChainResolver::default() };
     let node = ChainNode { node_type: "resolver".to_owned(), resolver: Some(resolver), ..ChainNode::default() };
     let target = ChainTarget {
@@ -473,6 +486,7 @@ fn direct(service: &str, name: String, settings: &UpstreamConfig, instances: Ins
         name: name.clone(),
         ..ChainTarget::default()
     };
+
     let chain = Chain {
         service_name: service,
         datacenter,

@@ -66,6 +66,7 @@ impl Assembly<'_> {
             defaults => self.optional(defaults)?,
         };
         let Some(defaults) = defaults else { return Ok(Vec::new()) };
+
         // Addresses are assigned in rising order, so a new service displaces none at the limit.
         let mut names: BTreeMap<_, _> = redirection.addresses.iter().map(|(name, address)| (*address, name)).collect();
         for address in own.proxy.upstreams.iter().filter_map(|upstream| redirection.address_of(upstream)) {
@@ -76,6 +77,7 @@ impl Assembly<'_> {
                 "only the first {IMPLICIT_MAX} virtual addresses get traffic; deny the unused services by intentions"
             ));
         }
+
         let upstream = |name: &String| Upstream { destination_name: name.clone(), ..Upstream::default() };
         let upstreams = names.into_values().take(IMPLICIT_MAX).map(upstream).collect();
         Ok(own.merge_upstreams(upstreams, &defaults).unwrap_or_else(|invalid| {

@@ -47,6 +47,7 @@ impl Arrivals {
             if !has_mirror {
                 arrival.missing = now;
             }
+
             let age = now.since(arrival.missing);
             let count = lictor.services_of(name).count();
             let is_starting = count < arrival.instances || lictor.checks_of(name).any(|check| awaits_result(check));
@@ -60,6 +61,7 @@ impl Arrivals {
                     "{name} runs lictor, but has not registered its services: run `lictor doctor` there"
                 ));
             }
+
             if !has_mirror || written.contains(name.as_str()) || is_failing || (is_starting && age < START_MAX) {
                 arrival.incomplete = now;
             }
@@ -68,6 +70,7 @@ impl Arrivals {
             }
         }
         plan.machines.moving = plan.machines.lictor.extract_if(.., |name| self.moving.contains_key(name)).collect();
+
         self.instances.retain(|name, _| consul.members.contains_key(name.as_str()));
         for name in plan.machines.consul.iter().filter(|name| consul.store.node(name).is_some()) {
             self.instances.insert(name.clone(), consul.store.services_of(name).count());

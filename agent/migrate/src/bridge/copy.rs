@@ -151,11 +151,13 @@ impl<H: Host> ListCopier<'_, H> {
             RowKind::Token => self.complete(&mut rows, "acl/token", "AccessorID", "SecretID").await?,
             _ => {}
         }
+
         let (source, errors) = context.consul.compute(|| convert(kind, &mut rows));
         // One invalid intention stops the conversion of the others.
         if let Some((_, cause)) = errors.first().filter(|_| kind == RowKind::Intention) {
             return Ok(vec![format!("intentions are not copied: {cause}")]);
         }
+
         let name = |row: &Value| {
             ["Name", "AccessorID", "Kind"].into_iter().find_map(|field| row[field].as_str().map(str::to_owned))
         };
@@ -164,6 +166,7 @@ impl<H: Host> ListCopier<'_, H> {
             format!("{:?} of {} is not copied: {cause}", name(row).unwrap_or_default(), self.list.path())
         };
         let mut problems = Vec::from_iter(unreadable.iter().zip(&errors).map(describe));
+
         // An unreadable row keeps its last copy, since that may deny something.
         let is_unreadable =
             |key: &str| unreadable.iter().any(|row| row["ID"] == key || name(row).as_deref() == Some(key));
@@ -178,6 +181,7 @@ impl<H: Host> ListCopier<'_, H> {
                 Vec::new()
             }
         };
+
         for batch in changes.chunks(BATCH_SIZE) {
             context.write_in_phase(BridgeCommand::Copy(batch.to_vec())).await?;
         }
@@ -262,6 +266,7 @@ fn acl_changes(
     let is_linked = |Grants { policies, roles, .. }: &Grants| {
         policies.iter().all(|id| own.policy(*id).is_some()) && roles.iter().all(|id| own.role(*id).is_some())
     };
+
     let stored = rows(own);
     let mut changes = Vec::new();
     for (id, row) in differences(rows(source), &stored, is_kept) {
@@ -273,6 +278,7 @@ fn acl_changes(
             problems.push(format!("the token or role {id} waits for the copy of a policy or role"));
             continue;
         }
+
         changes.extend(match (row, stored.get(&id).map(AclRow::key)) {
             (Some(row), _) => Some(SharedChange::PutAcl(row)),
             (None, Some(AclKey::Policy(id))) if AclPolicy::is_built_in(id) => None,

@@ -91,6 +91,7 @@ impl Rows {
                 writes.push(register(node, None, checks()));
             }
         }
+
         let services: BTreeSet<_> = services.iter().map(|service| service.id.folded()).chain(["".into()]).collect();
         let checks: BTreeSet<_> = checks.iter().map(|check| check.id.folded()).collect();
         for service in target.services_of(&node.name).filter(|service| !services.contains(&service.id.folded())) {

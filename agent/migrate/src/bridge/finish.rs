@@ -84,16 +84,19 @@ async fn try_import<H: Host>(context: &Context<'_, H>) -> Result<(), BridgeError
         Target { datacenter: Some(&config.datacenter), session_ttl_exact: config.http_config.session_ttl_exact };
     let Snapshot { store, report, .. } = consul.compute(|| snapshot::unpack(&archive[..], target))?;
     drop(archive);
+
     let id = host.rng().number();
     let delayed = delayed_keys(context, &store).await?;
     let count = stage(*host, id, &store, Submitter::Leader).await;
     let count = count.map_err(|reply| BridgeError::Refused(String::from_utf8_lossy(&reply.body).into_owned()))?;
+
     // This brings the last external nodes, and finds an agent that has returned meanwhile.
     Mirror::default().reconcile(context, &mut read_catalog(context, 0).await?.0).await?;
     let blockers = context.state.findings().blockers.take().ok_or(BridgeError::Outdated)?;
     if !blockers.is_empty() {
         return Err(BridgeError::Blocked(blockers.join("; ")));
     }
+
     let problems = context.state.findings().all_problems();
     for problem in problems {
         tracing::warn!(target: LOG, "the move from Consul finishes although {problem}");
@@ -101,6 +104,7 @@ async fn try_import<H: Host>(context: &Context<'_, H>) -> Result<(), BridgeError
     for note in report.iter().flat_map(|report| &report.notes) {
         tracing::warn!(target: LOG, "{} in Consul's snapshot: {note}", if note.skipped { "skipped" } else { "changed" });
     }
+
     context.write_in_phase(BridgeCommand::Finish { id, count, delayed }).await
 }
 

@@ -41,6 +41,7 @@ pub(super) async fn find<H: Host>(
     if context.host.resolver().enabled() && has_changed_tokens(context, lictor, index).await? {
         written.push("tokens".to_owned());
     }
+
     let (rows, _) = context.consul.list("catalog/nodes", 0).await?;
     let changed = rows.iter().filter(|row| is_later(&row["ModifyIndex"], index)).filter_map(|row| row["Node"].as_str());
     // The leader of Consul writes the nodes of members.
@@ -52,12 +53,14 @@ pub(super) async fn find<H: Host>(
         lictor.store.nodes().filter(|node| has_lost_rows(node, &consul, lictor, finished)).map(|node| &*node.name),
     );
     written.extend((!nodes.is_empty()).then(|| format!("the catalog ({})", names(&nodes))));
+
     let agents: BTreeSet<_> = consul
         .members
         .values()
         .filter(|member| member.is_alive && !member.is_server)
         .map(|member| member.name.as_str())
         .collect();
+
     let written = (!written.is_empty())
         .then(|| format!("Consul has writes that lictor lacks, after the move has finished: {}", written.join(", ")));
     let agents = (!agents.is_empty())
@@ -81,6 +84,7 @@ async fn changed_tables<H: Host>(context: &Context<'_, H>, index: Index) -> Resu
             status => Err(ConsulError::Status(status, target.to_owned(), text.into_owned())),
         }
     };
+
     let mut names = Vec::new();
     for (name, target) in LISTS.iter().chain(ACL_LISTS.iter().filter(|_| context.host.resolver().enabled())) {
         let Some(reply) = read(target).await? else { continue };
@@ -89,6 +93,7 @@ async fn changed_tables<H: Host>(context: &Context<'_, H>, index: Index) -> Resu
         }
     }
     names.dedup();
+
     let roots: Value =
         read("connect/ca/roots").await?.and_then(|reply| serde_json::from_slice(&reply.body).ok()).unwrap_or_default();
     if roots["Roots"].as_array().into_iter().flatten().any(|root| is_later(&root["CreateIndex"], index)) {
@@ -97,6 +102,7 @@ async fn changed_tables<H: Host>(context: &Context<'_, H>, index: Index) -> Resu
     if is_later(&consul.get("operator/autopilot/configuration", 0).await?.0["ModifyIndex"], index) {
         names.push("the autopilot settings");
     }
+
     Ok(names.into_iter().map(str::to_owned).collect())
 }
 

@@ -131,10 +131,12 @@ impl Mirror {
         let expiry_ms = context.consul.token_expiry_ms().await?;
         consul.members = read_members(context).await?;
         let lictor = read_lictor(context).await?;
+
         let is_confirmed = std::mem::take(&mut context.state.findings().is_confirmed);
         let mut plan = context.consul.compute(|| self.planner.plan(consul, &lictor, started, is_confirmed));
         // A write after the snapshot would be reported as a later use of Consul.
         plan.actions.retain(|(cluster, ..)| *cluster == Cluster::Lictor || context.bridge.phase() == Phase::Running);
+
         let former = std::mem::take(&mut self.accepted);
         plan.actions.retain_mut(|(cluster, _, action)| {
             let (Cluster::Consul, Action::Write(writes)) = (cluster, action) else { return true };
@@ -145,11 +147,13 @@ impl Mirror {
             });
             !writes.is_empty()
         });
+
         self.arrivals.separate(&mut plan, consul, &lictor.store, started);
         let Plan { actions, machines, mut problems } = plan;
         let (accepted, errors) = execute(context, actions).await;
         self.accepted.extend(accepted.iter().filter_map(|write| digest(write, &consul.store)));
         problems.extend(errors);
+
         let blockers = Vec::from_iter(finish::blocker(&machines));
         let warning = if blockers.is_empty() { finish::warning(context, consul).await? } else { None };
         let count = machines.consul.len() + machines.moving.len() + machines.lictor.len();
@@ -162,6 +166,7 @@ impl Mirror {
                 rfc3339(expiry_ms)
             ));
         }
+
         context.report("mirror", Ok(problems));
         let mut findings = context.state.findings();
         findings.notices = notices;

@@ -127,6 +127,7 @@ impl Planner {
     ) -> Plan {
         self.now = now;
         self.former_waits = std::mem::take(&mut self.waits);
+
         let names = |side: &ClusterState| {
             Vec::from_iter(side.store.nodes().map(|node| node.name.folded()).chain(side.members.keys().cloned()))
         };
@@ -134,6 +135,7 @@ impl Planner {
         plan.problems.extend(
             consul.unreadable.iter().map(|(name, cause)| format!("Consul's node {name} is not understood: {cause}")),
         );
+
         for name in BTreeSet::from_iter([consul, lictor].into_iter().flat_map(names)) {
             let in_consul = consul.has_live_agent(&name);
             let in_lictor = lictor.has_live_member(&name);
@@ -143,6 +145,7 @@ impl Planner {
                 (false, true) => plan.machines.lictor.push(name.to_string()),
                 (false, false) => {}
             }
+
             if consul.unreadable.contains_key(&name) {
                 continue;
             }
@@ -150,6 +153,7 @@ impl Planner {
                 plan.problems.extend(servers::conflict(&name, &consul.store, &lictor.store));
                 continue;
             }
+
             // Unlike a restored node, one of a lictor agent is in its gossip, or has been mirrored.
             let is_known =
                 lictor.members.contains_key(&name) || consul.store.node(&name).is_some_and(|node| node.is_mirror());
@@ -159,6 +163,7 @@ impl Planner {
             } else {
                 (consul.original(&name).is_some(), lictor.original(&name).is_some() && is_known)
             };
+
             let actions = match owners {
                 (true, false) => vec![
                     (Cluster::Consul, Ok(self.unmark(&name, consul))),
@@ -184,6 +189,7 @@ impl Planner {
                 }
             }
         }
+
         if !is_confirmed {
             withhold_mass_loss(&mut plan, lictor, &consul.store, Cluster::Consul);
             withhold_mass_loss(&mut plan, consul, &lictor.store, Cluster::Lictor);
@@ -210,6 +216,7 @@ impl Planner {
         if node.is_mirror() {
             return Ok(None);
         }
+
         // The catalog would rename that node.
         let same_id = node
             .id
@@ -223,9 +230,11 @@ impl Planner {
             (_, Some(member)) => return Ok(Some(Action::Prune(member.name.clone()))),
             (_, None) => {}
         }
+
         if target.original(name).is_some() && self.waited(name, Wait::Gossip) < GOSSIP_DELAY {
             return Ok(None);
         }
+
         // A server has the ID of the one whose files it was given.
         let node = &Node { id: node.id.filter(|_| same_id.is_none()), ..Node::clone(node) };
         let writes = Rows::mirror(&owner.store, node, owner.has_live_member(name)).writes(&target.store, cluster);
@@ -273,6 +282,7 @@ fn withhold_mass_loss(plan: &mut Plan, source: &ClusterState, target: &Store, cl
         }
         _ => 0,
     };
+
     let losses = Vec::from_iter(plan.actions.iter().map(lost).filter(|count| *count > 0));
     let count: usize = losses.iter().sum();
     let others = || target.nodes().filter(|node| node.is_mirror()).map(|node| usable(&node.name)).sum();

@@ -81,6 +81,7 @@ pub(super) fn token(state: &mut State, record: &Value) -> Result<(), RowError> {
     if secret.is_empty() {
         return Err(RowError::Invalid("SecretID"));
     }
+
     let expires_ms = (!expiry.is_empty()).then(|| read_rfc3339(&expiry).ok_or(RowError::Invalid("ExpirationTime")));
     let (create_index, modify_index) = indexes(&row)?;
     let accessor = row.string("AccessorID")?;
@@ -102,6 +103,7 @@ pub(super) fn token(state: &mut State, record: &Value) -> Result<(), RowError> {
         create_index,
         modify_index,
     };
+
     if !row.string("Rules")?.is_empty() {
         state.report.add(LEGACY_TOKENS, token.accessor);
     }
@@ -112,6 +114,7 @@ pub(super) fn token(state: &mut State, record: &Value) -> Result<(), RowError> {
 fn grants(state: &mut State, row: &Object<'_>) -> Result<Grants, RowError> {
     let links = |name| row.objects(name)?.iter().map(|link| uuid(link, "ID")).collect::<Result<Vec<_>, RowError>>();
     let mut grants = Grants { policies: links("Policies")?, roles: links("Roles")?, ..Grants::default() };
+
     for identity in row.objects("ServiceIdentities")? {
         let service = identity.string("ServiceName")?;
         let datacenters = identity.strings("Datacenters")?;
@@ -122,6 +125,7 @@ fn grants(state: &mut State, row: &Object<'_>) -> Result<Grants, RowError> {
         let datacenter = identity.string("Datacenter")?;
         grants.nodes.push(NodeIdentity { node, datacenter });
     }
+
     for policy in row.objects("TemplatedPolicies")? {
         let template_name = policy.string("TemplateName")?;
         let Some(template) = templates::named(&template_name) else {
@@ -148,6 +152,7 @@ pub(super) fn auth_method(state: &mut State, record: &Value) -> Result<(), RowEr
         state.report.add(METHODS, format_args!("{name}: {cause}"));
         return Ok(());
     }
+
     let (create_index, modify_index) = indexes(&row)?;
     let method = AuthMethod {
         name,

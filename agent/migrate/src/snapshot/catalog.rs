@@ -68,6 +68,7 @@ fn service(state: &mut State, node: &NodeName, row: &Object<'_>) -> Result<(), R
     if *service.id == *SERVERS_SERVICE && *service.name == *SERVERS_SERVICE {
         return Ok(());
     }
+
     if service.kind != ServiceKind::Typical {
         let proxy = row.get("Proxy").and_then(without_zeros);
         service.proxy = proxy.as_ref().map(Value::to_string).unwrap_or_default();
@@ -83,6 +84,7 @@ fn service(state: &mut State, node: &NodeName, row: &Object<'_>) -> Result<(), R
             }
         }
     }
+
     let (create_index, modify_index) = indexes(row)?;
     state.import.insert(ImportRow::Service(Service { node: node.clone(), create_index, modify_index, ..service }));
     Ok(())
@@ -171,6 +173,7 @@ pub(super) fn session(state: &mut State, record: &Value) -> Result<(), RowError>
         service_checks.push(ServiceCheck { id: check.string("ID")?.into(), namespace: check.string("Namespace")? });
     }
     service_checks.extend(ids("Checks")?.map(ServiceCheck::older));
+
     let ttl = ttl(&row)?;
     let session = Session {
         id: uuid(&row, "ID")?,
@@ -187,6 +190,7 @@ pub(super) fn session(state: &mut State, record: &Value) -> Result<(), RowError>
         ttl: Ttl { span: lictor_api::http::session::lifetime(ttl.span, state.session_ttl_exact), ..ttl },
         create_index: indexes(&row)?.0,
     };
+
     state.import.insert(ImportRow::Session(session));
     Ok(())
 }
@@ -202,6 +206,7 @@ pub(super) fn prepared_query(state: &mut State, record: &Value) -> Result<(), Ro
         state.report.add(PEER_QUERIES, name);
         return Ok(());
     }
+
     let (mut service, nearest) = prepared::service(&row)?;
     service.failover.nearest = u32::try_from(nearest).unwrap_or(u32::MAX);
     let (create_index, modify_index) = indexes(&row)?;
@@ -216,6 +221,7 @@ pub(super) fn prepared_query(state: &mut State, record: &Value) -> Result<(), Ro
         create_index,
         modify_index,
     };
+
     query.rendered(&query.name).map_err(RowError::Template)?;
     if query.service.failover.targets.iter().any(|target| !target.peer.is_empty()) {
         state.report.add(PEER_FAILOVERS, &query.name);

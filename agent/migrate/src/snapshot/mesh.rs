@@ -63,6 +63,7 @@ pub(super) fn virtual_address(state: &mut State, record: &AddressRecord) {
     let AddressRecord { service, ip, manual_ips } = record;
     let name = service.service_name.as_ref().map_or(&service.name, |nested| &nested.name).lossy();
     let Some(offset) = ip.0.last_chunk().filter(|_| service.peer.0.is_empty()) else { return };
+
     if manual_ips.as_ref().is_some_and(|addresses| !addresses.is_empty()) {
         state.report.add(MANUAL_ADDRESSES, &name);
     }
@@ -79,10 +80,12 @@ pub(super) fn config_entry(state: &mut State, mut bytes: &[u8]) -> Result<(), St
         }
         return Ok(());
     };
+
     let entry = entry_json(kind, bytes);
     if let Ok(entry) = &entry {
         check_tenant(entry["Namespace"].as_str(), entry["Partition"].as_str())?;
     }
+
     let name = entry.as_ref().ok().and_then(|entry| entry["Name"].as_str()).unwrap_or_default();
     let subject = format!("{kind} {name:?}");
     match entry.and_then(|entry| insert(state, &entry)) {
@@ -157,11 +160,13 @@ impl LegacyIntentions {
                 return Err(RowError::Unsupported(namespace.to_owned()));
             }
         }
+
         let (create_index, modify_index) = indexes(&row)?;
         let new = Destination { sources: Vec::new(), create_index, modify_index };
         let destination = state.intentions.0.entry(row.string("DestinationName")?).or_insert(new);
         destination.create_index = destination.create_index.min(create_index);
         destination.modify_index = destination.modify_index.max(modify_index);
+
         destination.sources.push(json!({
             "Name": record["SourceName"],
             "Action": record["Action"],

@@ -81,6 +81,7 @@ impl Session {
         } else if names.iter().any(|name| name.len() > NAME_MAX) {
             return Err(RequestError::LongName(NAME_MAX));
         }
+
         if self.token.is_none() {
             let node = node.unwrap_or_default();
             self.client = node.id.chars().take(ID_MAX).collect();
@@ -90,6 +91,7 @@ impl Session {
             let token = value.map(|value| value.string_value.ok_or(RequestError::TokenType)).transpose()?;
             self.token = Some(token.unwrap_or_default().into());
         }
+
         let kind = Kind::of(&type_url);
         let subscriptions = match kind {
             Some(Kind::Listener) => &mut self.listeners,
@@ -98,6 +100,7 @@ impl Session {
             _ => return Ok(false),
         };
         let is_endpoints = kind == Some(Kind::Endpoints);
+
         // A changed cluster repeats the last request, and is inactive until it gets a response ("Resource warming").
         let is_reply = is_endpoints && !response_nonce.is_empty();
         let is_warming = is_reply && self.unacknowledged == 0 && !self.is_grpc && error_detail.is_none();
@@ -108,6 +111,7 @@ impl Session {
                 rejected.rejection = Some(Arc::clone(&reason));
             }
         }
+
         let names = BTreeSet::from_iter(names);
         if names.iter().eq(subscriptions.keys()) && !is_warming {
             return Ok(false);
@@ -117,6 +121,7 @@ impl Session {
             self.resumed.clone_from(&names);
         }
         let is_resumed = is_resumed && self.is_java;
+
         subscriptions.retain(|name, _| names.contains(name));
         for name in names {
             let subscription =
@@ -155,6 +160,7 @@ impl Session {
         if let Some(listener) = self.listeners.get_mut(name).filter(|_| closes_listener != old.closes_listener) {
             listener.sent = None;
         }
+
         let content = endpoints.map(|endpoints| endpoints.pack(name));
         let digest = content.as_ref().map(|content| self.hasher.hash_one(&content.value));
         if digest.is_none() || digest != old.digest {
@@ -188,6 +194,7 @@ impl Session {
                 |name: &str| self.endpoints.get(name).is_some_and(|subscription| subscription.closes_listener);
             (Kind::Listener, all_if_due(&mut self.listeners, nonce, |name| resources::listener(name, is_closed(name)))?)
         };
+
         self.nonce = nonce;
         let type_url = format!("{TYPE_PREFIX}{}", kind.name());
         Some(frame(&DiscoveryResponse {

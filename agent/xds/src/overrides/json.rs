@@ -23,12 +23,14 @@ pub(super) fn parse(name: &'static str, text: &str) -> Result<DynamicMessage, Ov
     if let Some(message) = cache.get(&key) {
         return Ok(message.clone());
     }
+
     let mut value: Value = serde_json::from_str(text)?;
     let named = value.as_object_mut().and_then(|fields| fields.remove("@type"));
     let descriptor =
         TYPES.get_message_by_name(name).filter(|_| named.is_some_and(|named| named == format!("{TYPE_PREFIX}{name}")));
     wrap_unknown(&mut value);
     let message = DynamicMessage::deserialize(descriptor.ok_or(OverrideError::Type(name))?, value)?;
+
     if cache.keys().map(|(_, text)| text.len()).sum::<usize>() > CACHE_MAX {
         cache.clear();
     }

@@ -115,6 +115,7 @@ impl Generator<'_> {
     fn guard_chain(&mut self, chain: &mut DynamicMessage, inbound: Option<&Inbound>) -> Result<(), OverrideError> {
         let protocol = &self.settings.protocol;
         let manager = http_manager(chain).filter(|_| inbound.is_none() || is_http(protocol));
+
         // A placeholder for the author's filters, before which the others are inserted.
         let mut filters = vec![Filter::default()];
         match inbound {
@@ -124,6 +125,7 @@ impl Generator<'_> {
             None => self.add_authorization(&mut filters, Stage::Outbound, manager.is_some())?,
         }
         filters.pop();
+
         if let Some(manager) = manager {
             // Protobuf merges what is concatenated: lists are joined, and the last other value applies.
             let first = HttpConnectionManager { http_filters: filters, ..HttpConnectionManager::default() };
@@ -137,6 +139,7 @@ impl Generator<'_> {
                 own.insert(0, Value::Message(json::decode(FILTER, &filter.encode_to_vec())?));
             }
         }
+
         if let Some(inbound) = inbound {
             chain.clear_field_by_name("transport_socket");
             let transport_socket = Some(self.inbound_tls(&inbound.leaf, protocol));
@@ -155,6 +158,7 @@ impl Generator<'_> {
         let mut cluster = self.parse_override(Cluster::NAME, text)?;
         cluster.transcode_from(&Cluster { name: name.unwrap_or_default(), ..Cluster::default() })?;
         let Some((outbound, leaf)) = upstream else { return self.add_override(Kind::Cluster, &cluster).map(drop) };
+
         let ((id, target), instances) =
             outbound.chain.targets.iter().zip(outbound.instances.values()).next().ok_or(OverrideError::Chain)?;
         cluster.clear_field_by_name("transport_socket");
@@ -163,6 +167,7 @@ impl Generator<'_> {
             transport_socket: Some(self.outbound_tls(leaf, target)),
             ..Cluster::default()
         })?;
+
         let name = string(&cluster, "name");
         let endpoints = children(&mut cluster, "eds_cluster_config").pop().and_then(|eds| {
             let is_ours = children(eds, "eds_config").pop()?.has_field_by_name("ads");

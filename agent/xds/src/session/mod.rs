@@ -115,11 +115,13 @@ impl Session {
         if !self.is_settled(Kind::Cluster) {
             return None;
         }
+
         // A listener is removed at once, since a new one may need its port.
         let users = [(Kind::Filter, Scope::Changes), (Kind::Listener, Scope::All), (Kind::Routes, Scope::All)];
         if let Some(response) = users.into_iter().find_map(|(kind, scope)| self.send(kind, scope)) {
             return Some(response);
         }
+
         let has_filters = self.subscriptions[Kind::Filter as usize].is_idle();
         if !self.subscriptions[Kind::Listener as usize].is_started() || !self.is_settled(Kind::Listener) || !has_filters
         {

@@ -119,6 +119,7 @@ impl Subscription {
         let is_first = !std::mem::replace(&mut self.is_started, true);
         let is_first_of_parents = is_first && kind.child().is_some();
         self.is_wildcard |= is_first_of_parents && request.resource_names_subscribe.is_empty();
+
         for name in request.resource_names_unsubscribe {
             self.is_wildcard &= name != "*";
             self.names.remove(&name);
@@ -132,9 +133,11 @@ impl Subscription {
                 self.send_again(&name);
             }
         }
+
         if self.names.len().max(request.initial_resource_versions.len()) > NAMES_MAX {
             return Err(RequestError::TooManyNames(NAMES_MAX));
         }
+
         if is_first {
             self.inherited
                 .extend(request.initial_resource_versions.keys().filter(|name| name.len() <= NAME_MAX).cloned());
@@ -165,6 +168,7 @@ impl Subscription {
             }
             return None;
         };
+
         // Removals alone have nothing to correct.
         changes.iter().find(|(_, version)| version.is_some())?;
         for (name, _) in &changes {
@@ -177,6 +181,7 @@ impl Subscription {
                     .or_insert_with(|| RejectedResource { version: version.clone(), ..RejectedResource::default() });
             }
         }
+
         let [(name, Some(version))] = &changes[..] else { return None };
         let candidate = self.rejected.get_mut(name)?;
         let encoded = current.get(name)?;
@@ -215,6 +220,7 @@ impl Subscription {
         if !self.is_idle() {
             return None;
         }
+
         let mut response = DeltaDiscoveryResponse::default();
         let mut candidate = None;
         let may_send = |encoded: &EncodedResource| scope != Scope::Independent || !encoded.needs_clusters;
@@ -229,10 +235,12 @@ impl Subscription {
                 Some(None) => {}
             }
         }
+
         let is_due = |name, version: &String| scope == Scope::All || (*version == UNKNOWN && self.names.contains(name));
         let gone =
             self.versions.iter().filter(|(name, version)| is_due(*name, version) && !current.contains_key(*name));
         response.removed_resources.extend(gone.map(|(name, _)| name.clone()));
+
         if response == DeltaDiscoveryResponse::default() && (self.has_responded || !self.is_wildcard) {
             response.resources.push(candidate?);
         }

@@ -160,6 +160,7 @@ impl ApiGateway {
         if let Some(name) = first_repeat(self.listeners.iter().map(|listener| &listener.name)) {
             return Err(Invalid(format!("found multiple listeners with the name {name:?}")));
         }
+
         let mut by_port = BTreeMap::new();
         for listener in &self.listeners {
             let other = by_port.insert(listener.port, listener).unwrap_or(listener);
@@ -170,6 +171,7 @@ impl ApiGateway {
                 listener.name
             );
         }
+
         self.listeners.iter().try_for_each(ApiListener::validate)
     }
 }
@@ -243,6 +245,7 @@ impl RuleMatch {
             method.is_empty() || validate_methods(std::slice::from_ref(method)).is_ok(),
             "Method contains an invalid method {method:?}"
         );
+
         for (key, matchers, allowed) in [
             ("Query", query, &["present", "exact"][..]),
             ("Headers", headers, &["present", "exact", "prefix", "suffix"]),
@@ -256,6 +259,7 @@ impl RuleMatch {
                 );
             }
         }
+
         ensure!(
             matches!(&**comparison, "exact" | "prefix" | "regex"),
             "Path, match type should be one of exact, prefix, or regex"

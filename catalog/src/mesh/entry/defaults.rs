@@ -102,6 +102,7 @@ impl ServiceDefaults {
     pub(super) fn validate(&self) -> Result<(), Invalid> {
         ensure!(self.name != WILDCARD, "service-defaults name must be the name of a service, and not a wildcard");
         validate_mutual_tls_mode(&self.mutual_tls_mode)?;
+
         let mut problems = Vec::new();
         problems.extend(balance_problem("inbound", &self.balance_inbound_connections));
         if !matches!(&*self.protocol, "" | "tcp") && !is_http(&self.protocol) {
@@ -119,6 +120,7 @@ impl ServiceDefaults {
             problems.push("invalid rate_limits config. Rate limiting is a consul enterprise feature".to_owned());
         }
         problems.extend(extension_problems(&self.envoy_extensions));
+
         Invalid::unless_empty(&problems)
     }
 }

@@ -181,6 +181,7 @@ impl IngressGateway {
         let (gateway_cluster, gateway_cert) = set(self.tls.sds.as_ref());
         let (cluster, cert) = set(listener.tls.as_ref().and_then(|tls| tls.sds.as_ref()));
         let (service_cluster, service_cert) = set(service.tls.as_ref().and_then(|tls| tls.sds.as_ref()));
+
         let place = format!("listener on port {}", listener.port);
         let no_cluster = "TLS.SDS.ClusterName is required if CertResource is set";
         let no_cert = "TLS.SDS.CertResource is required if ClusterName is set";
@@ -188,6 +189,7 @@ impl IngressGateway {
         ensure!(!gateway_cluster || gateway_cert || cert, "{no_cert} for gateway ({place})");
         ensure!(!cluster || cert, "{no_cert} for listener ({place})");
         ensure!(!cert || cluster || gateway_cluster, "{no_cluster} ({place})");
+
         let place = format!("service {:?} on {place}", service.name);
         ensure!(
             !service_cert || !service.hosts().is_empty(),
@@ -209,6 +211,7 @@ impl IngressListener {
         let Self { port, protocol, tls, services } = self;
         let http = is_http(protocol);
         let place = format!("listener on port {port}");
+
         ensure!(
             http || protocol == "tcp",
             "protocol must be 'tcp', 'http', 'http2', or 'grpc'. '{protocol}' is an unsupported protocol"
@@ -219,6 +222,7 @@ impl IngressListener {
             "Multiple services per listener are only supported for L7 protocols, 'http', 'grpc' and 'http2' ({place})"
         );
         tls.as_ref().map_or(Ok(()), GatewayTls::validate)?;
+
         for IngressService { name, hosts, request_headers, response_headers, .. } in services {
             for (message, headers) in [("request", request_headers), ("response", response_headers)] {
                 ensure!(
@@ -237,6 +241,7 @@ impl IngressListener {
                 "Associating hosts to a wildcard service is not supported ({place})"
             );
         }
+
         if let Some(name) = first_repeat(services.iter().map(|service| &service.name)) {
             return Err(Invalid(format!("Service {name} cannot be added multiple times ({place})")));
         }

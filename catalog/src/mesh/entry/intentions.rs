@@ -202,6 +202,7 @@ impl Source {
         if let Some(problem) = meta_problems(&self.legacy_meta).pop() {
             return Err(Invalid(problem));
         }
+
         if self.permissions.is_empty() {
             validate_action(&self.action)?;
         } else {
@@ -211,6 +212,7 @@ impl Source {
                 "Permissions cannot be specified on intentions with wildcarded destinations"
             );
         }
+
         ensure!(self.source_type == SOURCE_TYPE, "Type must be set to 'consul'");
         for (at, permission) in self.permissions.iter().enumerate() {
             permission.validate().map_err(|e| e.after(format!("Permissions[{at}].")))?;
@@ -227,6 +229,7 @@ impl Permission {
         validate_path("HTTP.PathPrefix", &http.path_prefix)?;
         let paths = count_set(&[&http.path_exact, &http.path_prefix, &http.path_regex]);
         ensure!(paths <= 1, "HTTP should only contain at most one of PathExact, PathPrefix, or PathRegex");
+
         for (at, header) in http.header.iter().enumerate() {
             ensure!(!header.name.is_empty(), "HTTP.Header[{at}] missing required Name field");
             ensure!(
@@ -238,6 +241,7 @@ impl Permission {
                 "HTTP.Header[{at}] should set one of Exact, Prefix, Suffix, or Contains when using IgnoreCase"
             );
         }
+
         validate_methods(&http.methods).map_err(|e| e.after("HTTP."))?;
         ensure!(paths + http.header.len() + http.methods.len() > 0, "HTTP should not be empty");
         Ok(())

@@ -262,10 +262,12 @@ impl ConfigEntry {
     pub fn validate(&self) -> Result<(), Invalid> {
         ensure!(!self.name().is_empty(), "Name is required");
         Invalid::unless_empty(&meta_problems(&additions::validate(self.kind(), self.meta())?))?;
+
         // Every server must be able to decode it from the log, and every proxy from within a larger response.
         let stored = serde_json::from_str(&self.to_json()).ok().filter(|value| depth(value) <= DEPTH_MAX);
         let stored = stored.ok_or_else(|| Invalid(format!("its values are nested more than {DEPTH_MAX} deep")))?;
         Self::decode(&stored).map_err(|error| Invalid(format!("it cannot be stored: {error}")))?;
+
         match self {
             Self::ApiGateway(entry) => entry.validate(),
             Self::ExportedServices(entry) => entry.validate(),

@@ -112,11 +112,13 @@ impl ServiceResolver {
             "DefaultSubset {:?} is not a valid subset",
             self.default_subset
         );
+
         self.prioritize_by_locality.as_ref().map_or(Ok(()), LocalityPriority::validate)?;
         self.redirect.as_ref().map_or(Ok(()), |redirect| self.validate_redirect(redirect))?;
         for (subset, failover) in &self.failover {
             self.validate_failover(subset, failover).map_err(|e| e.after(format!("Bad Failover[{subset:?}]")))?;
         }
+
         ensure!(self.connect_timeout.0 >= 0, "Bad ConnectTimeout '{}', must be >= 0", self.connect_timeout);
         ensure!(self.request_timeout.0 >= 0, "Bad RequestTimeout '{}', must be >= 0", self.request_timeout);
         self.load_balancer.as_ref().map_or(Ok(()), LoadBalancer::validate)
@@ -153,6 +155,7 @@ impl ServiceResolver {
         );
         ensure!(policy.as_ref().is_none_or(is_default), ": Setting failover policies requires Consul Enterprise");
         ensure!(self.may_have(service, subset), ": ServiceSubset {subset:?} is not a valid subset of {service:?}");
+
         ensure!(targets.is_empty() || datacenters.is_empty(), ": Targets cannot be set with Datacenters");
         ensure!(targets.is_empty() || subset.is_empty(), ": Targets cannot be set with ServiceSubset");
         ensure!(targets.is_empty() || service.is_empty(), ": Targets cannot be set with Service");
@@ -165,6 +168,7 @@ impl ServiceResolver {
                 self.name
             );
         }
+
         ensure!(!datacenters.iter().any(String::is_empty), ".Datacenters: found empty datacenter");
         Ok(())
     }
@@ -204,6 +208,7 @@ impl LoadBalancer {
             self.is_hash_based() || matches!(policy, "" | "random" | "round_robin" | "least_request"),
             "Bad LoadBalancer policy: {policy:?} is not supported"
         );
+
         for (key, is_set, its_policy) in [
             ("RingHashConfig", self.ring_hash_config.is_some(), "ring_hash"),
             ("LeastRequestConfig", self.least_request_config.is_some(), "least_request"),
@@ -213,6 +218,7 @@ impl LoadBalancer {
                 "Bad LoadBalancer configuration. {key} specified for incompatible load balancing policy {policy:?}"
             );
         }
+
         ensure!(
             self.is_hash_based() || self.hash_policies.is_empty(),
             "Bad LoadBalancer configuration: HashPolicies specified for non-hash-based Policy: {policy:?}"

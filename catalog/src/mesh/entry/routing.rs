@@ -164,6 +164,7 @@ impl HttpMatch {
             count_set(&[&self.path_exact, &self.path_prefix, &self.path_regex]) <= 1,
             "should only contain at most one of PathExact, PathPrefix, or PathRegex"
         );
+
         for (at, header) in self.header.iter().enumerate() {
             ensure!(!header.name.is_empty(), "Header[{at}] missing required Name field");
             ensure!(
@@ -171,6 +172,7 @@ impl HttpMatch {
                 "Header[{at}] should only contain one of Present, Exact, Prefix, Suffix, or Regex"
             );
         }
+
         for (at, param) in self.query_param.iter().enumerate() {
             ensure!(!param.name.is_empty(), "QueryParam[{at}] missing required Name field");
             ensure!(
@@ -178,6 +180,7 @@ impl HttpMatch {
                 "QueryParam[{at}] should only contain one of Present, Exact, or Regex"
             );
         }
+
         validate_methods(&self.methods)
     }
 }

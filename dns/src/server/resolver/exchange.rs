@@ -60,12 +60,14 @@ fn decode(bytes: &mut [u8], request: &Message) -> Option<Message> {
     let flags = bytes.get_mut(2).filter(|flags| **flags & OPCODE_MASK == 0)?;
     *flags |= u8::from(OpCode::Update) << OPCODE_MASK.trailing_zeros();
     let is_truncated = *flags & TRUNCATED != 0;
+
     let mut response = parse(bytes).or_else(|| {
         // It may end inside a record (RFC 2181 §9). The client needs only the flag, so the records are dropped.
         bytes.get_mut(6..12).filter(|_| is_truncated)?.fill(0);
         parse(bytes)
     })?;
     response.metadata.op_code = OpCode::Query;
+
     let matches = response.metadata.message_type == MessageType::Response
         && response.metadata.id == request.metadata.id
         && response.queries.iter().all(|query| request.queries.contains(query));

@@ -69,6 +69,7 @@ impl Failover {
         if recursors.random {
             rng().shuffle(&mut servers);
         }
+
         let mut probes = Vec::new();
         let mut skipped = Vec::new();
         for (position, &server) in servers.iter().enumerate() {
@@ -91,12 +92,14 @@ impl Failover {
                 skipped.push(query);
                 None
             };
+
             match response {
                 Some(response) if probes.is_empty() && skipped.is_empty() => return Some(response),
                 Some(response) => return Some(provisional(response, probes.first_mut()).await),
                 None => {}
             }
         }
+
         for probe in probes {
             if let Ok(Some(response)) = probe.await {
                 return Some(response);

@@ -110,10 +110,12 @@ impl Database {
             Some("mysql" | "mariadb") => (Protocol::Mysql, mysql::OWN_USER, 3306),
             _ => return Ok(None),
         };
+
         // A later `@` or a `#` shows that a password has an unescaped delimiter.
         let is_plain = |uri: &http::Uri| !url.contains("%00") && !url.contains('#') && !uri.path().contains('@');
         let uri = url.parse::<http::Uri>().ok().filter(is_plain).ok_or(InvalidProtocol::Url)?;
         let authority = uri.authority().filter(|authority| !authority.host().is_empty()).ok_or(InvalidProtocol::Url)?;
+
         let (login, host) = authority.as_str().rsplit_once('@').unwrap_or_else(|| (default_user, authority.as_str()));
         let (user, password) = login.split_once(':').map_or((login, None), |(user, password)| (user, Some(password)));
         if protocol != Protocol::Redis && password.is_some() {
@@ -122,6 +124,7 @@ impl Database {
         if protocol != Protocol::Redis && user.is_empty() {
             return Err(InvalidProtocol::Url);
         }
+
         let default_port = (host == authority.host()).then_some(default_port);
         let port = authority.port_u16().or(default_port).ok_or(InvalidProtocol::Url)?;
         let role = match uri.query() {
@@ -130,6 +133,7 @@ impl Database {
             Some("role=replica") if protocol != Protocol::Mysql => Some(Role::Replica),
             Some(_) => return Err(InvalidProtocol::Parameter),
         };
+
         Ok(Some(Self {
             protocol,
             address: format!("{}:{port}", authority.host()),

@@ -24,6 +24,7 @@ pub(super) fn judge(
     exchange: &mut Exchange,
 ) -> Option<Result<(), DatabaseError>> {
     exchange.requests = startup_message(database);
+
     let mut has_session = false;
     let mut role = Err("it does not say");
     let result = loop {
@@ -35,6 +36,7 @@ pub(super) fn judge(
         };
         let body;
         (body, response) = rest.split_at_checked(length)?;
+
         match (kind, body) {
             // `AuthenticationOk`, informational messages, and the frame of a result. A server that trusts the client
             // may still refuse its session.
@@ -52,6 +54,7 @@ pub(super) fn judge(
             _ => break Err(DatabaseError::OtherProtocol("PostgreSQL")),
         }
     };
+
     if has_session {
         exchange.requests.extend(message(b'X', &[]));
     }
