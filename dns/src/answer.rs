@@ -189,7 +189,8 @@ impl<'a> Context<'a> {
 
     /// As in Consul, every name exists.
     fn virtual_address(&self, service: &str, asked: &Asked) -> Answer {
-        let address = self.rows.virtual_address(service).filter(|_| asked.elsewhere.is_none());
+        let address = self.rows.virtual_address(service);
+        let address = if asked.elsewhere.is_none() { address } else { None };
         match address.map(IpAddr::V4) {
             Some(address) if record::wants(self.query_type, address) => self.address(address),
             Some(_) => self.no_data(),

@@ -40,5 +40,5 @@ fn ns_records(context: &Context<'_>, rng: &mut impl FnMut(u64) -> u64) -> (Vec<R
 /// Resolvers accept only host names for name servers (RFC 1123 §2.1); a node with another name is skipped.
 fn server_name(context: &Context<'_>, node: &str) -> Option<Name> {
     let valid = node.bytes().all(|letter| letter.is_ascii_alphanumeric() || matches!(letter, b'-' | b'.'));
-    record::node_name(node, &context.settings.datacenter, context.domain).filter(|_| valid)
+    if valid { record::node_name(node, &context.settings.datacenter, context.domain) } else { None }
 }

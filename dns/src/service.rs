@@ -481,11 +481,11 @@ fn target<'a>(
             let additionals = is_new.then(|| record::address_record(name.clone(), ttl, address));
             Some((name, additionals.into_iter().collect()))
         }
-        Endpoint::Host(host) => {
-            let name = record::host_name(host).filter(|_| record::is_valid(host.trim_end_matches('.')))?;
+        Endpoint::Host(host) if record::is_valid(host.trim_end_matches('.')) => {
+            let name = record::host_name(host)?;
             let additionals = if added.hosts.insert(host) { context.follow(&name, ttl) } else { Vec::new() };
             Some((name, additionals))
         }
-        Endpoint::Nowhere => None,
+        Endpoint::Host(_) | Endpoint::Nowhere => None,
     }
 }

@@ -25,7 +25,8 @@ impl Target {
         let with_number = text.rsplit_once(':').and_then(|(host, port)| Some((host, Some(port.parse().ok()?))));
         let (host, number) = with_number.unwrap_or((text, None));
         let plain = || (!host.is_empty()).then(|| Self { service: host.to_owned(), number, ..Self::default() });
-        let Some(name) = domain(host).filter(|_| host.contains('.')) else { return plain() };
+        let name = if host.contains('.') { domain(host) } else { None };
+        let Some(name) = name else { return plain() };
 
         let asked = Asked::parse(&name, RecordType::SRV, settings);
         let (service, tag, port) = match asked.subject {

@@ -65,7 +65,8 @@ impl<'a> VisibleRows<'a> {
     }
 
     pub(crate) fn virtual_address(self, service: &str) -> Option<Ipv4Addr> {
-        self.store.virtual_address(service).filter(|_| self.permissions.service_read(service))
+        let address = self.store.virtual_address(service)?;
+        if self.permissions.service_read(service) { Some(address) } else { None }
     }
 
     pub(crate) fn service_index(self, service: &str) -> Index {

@@ -173,7 +173,9 @@ impl<'m, 'o> Writer<'m, 'o> {
         let mut at = begin + name.iter().take(new_labels).map(|label| 1 + label.len()).sum::<usize>();
         for label in name.iter().take(new_labels).rev() {
             at -= 1 + label.len();
-            let Some(offset) = u16::try_from(at).ok().filter(|_| at <= POINTER_MAX) else { return };
+            let Some(offset) = u16::try_from(at).ok().filter(|offset| usize::from(*offset) <= POINTER_MAX) else {
+                return;
+            };
             self.names.insert((suffix, label), offset);
             suffix = offset;
         }

@@ -34,6 +34,11 @@ impl From<Right> for Denied {
 /// `Err` holds the permission that is missing.
 type Authorized = Result<(), Right>;
 
+/// Only a prepared query with a name or a template needs a permission.
+fn prepared(access: Access, query: &PreparedQuery, permissions: &dyn Authorizer) -> Authorized {
+    if query.has_rights() { permissions.ask(access, Resource::Query, &query.name) } else { Ok(()) }
+}
+
 impl Command {
     /// Checks that the caller may run this command.
     ///
@@ -50,26 +55,24 @@ impl Command {
                 key(command, permissions)?;
             }
             Self::Txn(txn) => return operations(txn, store, permissions),
-            Self::Session(command) => {
-                let of = |id| store.session(id).map_or(Ok(()), |session| write(Resource::Session, &session.node));
-                match command {
-                    SessionCommand::Create(session) => write(Resource::Session, &session.node)?,
-                    // An unknown session has no node to check, and the command then does nothing.
-                    SessionCommand::Renew(id) | SessionCommand::Destroy(id) => of(*id)?,
-                    SessionCommand::Expire { .. } => return Err(Denied::Leader),
-                    // The removal of the node would end them too.
-                    SessionCommand::Reboot { node, .. } => write_node(node, store, permissions)?,
+            Self::Session(command) => match command {
+                SessionCommand::Create(session) => write(Resource::Session, &session.node)?,
+                // An unknown session has no node to check, and the command then does nothing.
+                SessionCommand::Renew(id) | SessionCommand::Destroy(id) => {
+                    store.session(*id).map_or(Ok(()), |session| write(Resource::Session, &session.node))?;
                 }
-            }
+                SessionCommand::Expire { .. } => return Err(Denied::Leader),
+                // The removal of the node would end them too.
+                SessionCommand::Reboot { node, .. } => write_node(node, store, permissions)?,
+            },
             Self::Prepared(command) => {
-                let of = |query: &PreparedQuery| match query.has_rights() {
-                    true => write(Resource::Query, &query.name),
-                    false => Ok(()),
-                };
-                let old = |id| store.prepared(id).map_or(Ok(()), |query| of(query));
+                let old = |id| store.prepared(id).map_or(Ok(()), |query| prepared(Access::Write, query, permissions));
                 match command {
-                    PreparedCommand::Create(query) => of(query)?,
-                    PreparedCommand::Update(query) => of(query).and_then(|()| old(query.id))?,
+                    PreparedCommand::Create(query) => prepared(Access::Write, query, permissions)?,
+                    PreparedCommand::Update(query) => {
+                        prepared(Access::Write, query, permissions)?;
+                        old(query.id)?;
+                    }
                     PreparedCommand::Delete(id) => old(*id)?,
                 }
             }
@@ -245,7 +248,8 @@ fn write_check_id(node: &str, check: &Check, store: &Store, permissions: &dyn Au
 }
 
 fn write_owner(node: &str, service: &str, store: &Store, permissions: &dyn Authorizer) -> Authorized {
-    match store.service(node, service).filter(|_| !service.is_empty()) {
+    let instance = if service.is_empty() { None } else { store.service(node, service) };
+    match instance {
         Some(service) => {
             // A caller who may not see the instance is refused as if it did not exist.
             if !permissions.service_read(&service.name) {
@@ -360,10 +364,7 @@ impl Query {
     /// [`Denied`], with the missing permission.
     pub fn permit(&self, store: &Store, permissions: &dyn Authorizer, listed: bool) -> Result<(), Denied> {
         let read = |resource, name: &str| permissions.ask(Access::Read, resource, name);
-        let of_query = |query: &PreparedQuery| match query.has_rights() {
-            true => read(Resource::Query, &query.name),
-            false => Ok(()),
-        };
+        let of_query = |query: &PreparedQuery| prepared(Access::Read, query, permissions);
 
         match self {
             Self::KvGet { key } => read(Resource::Key, key)?,

@@ -45,7 +45,10 @@ impl Store {
 
     /// The groups that may differ from those at `old`; `None` if all may.
     pub fn changed_target_groups(&self, old: &TargetVersion) -> Option<Vec<TargetGroup>> {
-        let nodes = self.changed_nodes(&old.nodes).filter(|_| self.target_basis() == old.basis)?;
+        if self.target_basis() != old.basis {
+            return None;
+        }
+        let nodes = self.changed_nodes(&old.nodes)?;
         Some(groups(nodes, self.shared_node_version().changed_instances(&old.shared_node)))
     }
 

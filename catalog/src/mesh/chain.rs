@@ -117,14 +117,15 @@ impl Chain {
     }
 }
 
+/// The FNV-1 hash with 64 bits.
+fn fnv(bytes: &[u8]) -> u64 {
+    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| hash.wrapping_mul(0x100_0000_01b3) ^ u64::from(*byte))
+}
+
 impl ChainOverrides {
     /// Eight hexadecimal digits. They are part of Envoy's cluster names, and so of metrics, and therefore equal
     /// Consul's: FNV-1 over each field's name and value, combined as by Go's `hashstructure`.
     pub(super) fn digest(&self) -> String {
-        let fnv = |bytes: &[u8]| {
-            let step = |hash: u64, byte: &u8| hash.wrapping_mul(0x100_0000_01b3) ^ u64::from(*byte);
-            bytes.iter().fold(0xcbf2_9ce4_8422_2325, step)
-        };
         let field = |name: &str, value: u64| fnv(&[fnv(name.as_bytes()).to_le_bytes(), value.to_le_bytes()].concat());
         let gateway = fnv(b"MeshGatewayConfig") ^ field("Mode", fnv(self.mesh_gateway.mode.as_bytes()));
         let hash = fnv(b"")

@@ -101,8 +101,8 @@ impl ConfigEntries {
             effective.protocol.clone_from(&protocol);
         }
 
-        let own = self.service_defaults(service).filter(|_| detail == Detail::Full);
-        let global = self.proxy_defaults().filter(|_| detail == Detail::Full);
+        let own = if detail == Detail::Full { self.service_defaults(service) } else { None };
+        let global = if detail == Detail::Full { self.proxy_defaults() } else { None };
         let extensions = [global.map(|all| &all.envoy_extensions), own.map(|own| &own.envoy_extensions)];
         Ok(Chain {
             service_name: service.clone(),
@@ -192,7 +192,7 @@ impl<'a> Compiler<'a> {
     /// A setting of an entry, for a node or a target.
     fn copy<T: Clone + Default + serde::Serialize>(&mut self, setting: Option<&T>) -> Result<T, Invalid> {
         self.charge(|| setting.map_or(0, weight))?;
-        Ok(setting.filter(|_| self.detail == Detail::Full).cloned().unwrap_or_default())
+        Ok(if self.detail == Detail::Full { setting.cloned().unwrap_or_default() } else { T::default() })
     }
 
     fn require_protocol(&mut self, service: &str) -> Result<(), Invalid> {
@@ -231,7 +231,8 @@ impl<'a> Compiler<'a> {
     /// Naming a subset bypasses the service's splitter.
     fn destination(&mut self, service: &str, subset: &str) -> Result<String, Invalid> {
         self.charge(|| LOOKUP_COST + weight(&service) + subset.len())?;
-        match self.unless_tcp(self.entries.splitter(service).filter(|_| subset.is_empty())) {
+        let splitter = if subset.is_empty() { self.entries.splitter(service) } else { None };
+        match self.unless_tcp(splitter) {
             Some(splitter) => self.splitter(service, splitter),
             None => self.resolver(service, subset),
         }
@@ -308,13 +309,8 @@ impl<'a> Compiler<'a> {
         let failover = entry.failover.get(&found.service_subset).or_else(|| entry.failover.get(WILDCARD));
         for reference in failover.into_iter().flat_map(|failover| failover.references()) {
             let other = self.follow(&found, &reference);
-            self.charge(|| {
-                LOOKUP_COST
-                    + other.service.len()
-                    + other.service_subset.len()
-                    + other.datacenter.len()
-                    + other.peer.len()
-            })?;
+            let length = other.service.len() + other.service_subset.len() + other.datacenter.len() + other.peer.len();
+            self.charge(|| LOOKUP_COST + length)?;
             if other != found {
                 targets.push(id_of(&self.target(other)?.0));
             }

@@ -177,10 +177,12 @@ impl<'a> Checker<'a> {
 
     fn check_service(&mut self, service: &str) -> Result<(), Invalid> {
         let chain = self.chain(service)?;
-        for row in self.entries.referring_to(service).filter(|_| service != WILDCARD) {
-            self.charge(REFERENCE_COST + row.entry.name().len())?;
-            if let ConfigEntry::IngressGateway(gateway) = &*row.entry {
-                self.check_listeners(gateway, &chain)?;
+        if service != WILDCARD {
+            for row in self.entries.referring_to(service) {
+                self.charge(REFERENCE_COST + row.entry.name().len())?;
+                if let ConfigEntry::IngressGateway(gateway) = &*row.entry {
+                    self.check_listeners(gateway, &chain)?;
+                }
             }
         }
         self.check_permissions(&chain)

@@ -95,10 +95,8 @@ fn strings(service: &mut ServiceQuery) -> Vec<(String, &mut String)> {
     }
     for (at, target) in failover.targets.iter_mut().enumerate() {
         let path = format!(".Failover.Targets[{at}]");
-        found.extend([
-            (format!("{path}.Peer"), &mut target.peer),
-            (format!("{path}.Datacenter"), &mut target.datacenter),
-        ]);
+        found.push((format!("{path}.Peer"), &mut target.peer));
+        found.push((format!("{path}.Datacenter"), &mut target.datacenter));
     }
     for (path, map) in [(".NodeMeta", node_meta), (".ServiceMeta", service_meta)] {
         found.extend(map.iter_mut().map(|(key, text)| (format!("{path}[{key}]"), text)));

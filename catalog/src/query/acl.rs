@@ -102,10 +102,6 @@ impl Linked {
 /// The rows, by name or id.
 pub(super) fn run(store: &Store, query: &AclQuery, permissions: &dyn Authorizer) -> (Index, Vec<Linked>) {
     let acl = store.acl();
-    let named = |by: &AclBy, id: fn(&Acl, Uuid) -> Option<AclRow>, name: fn(&Acl, &str) -> Option<AclRow>| match by {
-        AclBy::Id(by) => id(acl, *by),
-        AclBy::Name(by) => name(acl, by),
-    };
     let token = |token: &Arc<Token>| AclRow::Token(redacted(token, permissions));
     let method = |method: &Arc<AuthMethod>| AclRow::Method(redacted_method(method, permissions));
 
@@ -115,29 +111,18 @@ pub(super) fn run(store: &Store, query: &AclQuery, permissions: &dyn Authorizer)
             policies.sort_by(|a, b| a.name.cmp(&b.name));
             policies.into_iter().map(AclRow::Policy).collect()
         }
-        AclQuery::Policy(by) => {
-            let found = named(
-                by,
-                |acl, id| acl.policy(id).cloned().map(AclRow::Policy),
-                |acl, name| acl.policy_named(name).cloned().map(AclRow::Policy),
-            );
-            found.into_iter().collect()
+        AclQuery::Policy(AclBy::Id(id)) => acl.policy(*id).cloned().map(AclRow::Policy).into_iter().collect(),
+        AclQuery::Policy(AclBy::Name(name)) => {
+            acl.policy_named(name).cloned().map(AclRow::Policy).into_iter().collect()
         }
         AclQuery::Roles { policy } => {
-            let has = |id: &Uuid, grants: &Grants| grants.policies.contains(id);
-            let mut roles: Vec<_> =
-                acl.roles().filter(|role| policy.is_none_or(|id| has(&id, &role.grants))).cloned().collect();
+            let matching = acl.roles().filter(|role| policy.is_none_or(|id| role.grants.policies.contains(&id)));
+            let mut roles: Vec<_> = matching.cloned().collect();
             roles.sort_by(|a, b| a.name.cmp(&b.name));
             roles.into_iter().map(AclRow::Role).collect()
         }
-        AclQuery::Role(by) => {
-            let found = named(
-                by,
-                |acl, id| acl.role(id).cloned().map(AclRow::Role),
-                |acl, name| acl.role_named(name).cloned().map(AclRow::Role),
-            );
-            found.into_iter().collect()
-        }
+        AclQuery::Role(AclBy::Id(id)) => acl.role(*id).cloned().map(AclRow::Role).into_iter().collect(),
+        AclQuery::Role(AclBy::Name(name)) => acl.role_named(name).cloned().map(AclRow::Role).into_iter().collect(),
         AclQuery::Tokens(wanted) => acl.tokens().filter(|token| wanted.matches(token)).map(token).collect(),
         AclQuery::Token { accessor, now_ms } => {
             acl.token(*accessor).filter(|token| !token.has_expired(*now_ms)).map(token).into_iter().collect()
@@ -145,8 +130,8 @@ pub(super) fn run(store: &Store, query: &AclQuery, permissions: &dyn Authorizer)
         AclQuery::Methods => acl.methods().map(method).collect(),
         AclQuery::Method(name) => acl.method(name).map(method).into_iter().collect(),
         AclQuery::Bindings { method } => {
-            let of = |rule: &str| method.as_ref().is_none_or(|method| rule == method);
-            acl.bindings().filter(|rule| of(&rule.method)).cloned().map(AclRow::Binding).collect()
+            let matching = acl.bindings().filter(|rule| method.as_ref().is_none_or(|method| rule.method == *method));
+            matching.cloned().map(AclRow::Binding).collect()
         }
         AclQuery::Binding(id) => acl.binding(*id).cloned().map(AclRow::Binding).into_iter().collect(),
     };

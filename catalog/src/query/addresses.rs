@@ -25,13 +25,16 @@ pub fn first_at_address(
 ) -> (Vec<Arc<Node>>, Vec<Arc<Service>>) {
     let nodes = store.nodes.at_address(address).filter(|node| permissions.node_read(&node.name));
     let services = store.services.at_address(address).filter(|service| may_read_instance(permissions, service));
-    let is_edge = |letter: char| letter.is_ascii_alphanumeric();
-    let is_inner = |letter: char| is_edge(letter) || matches!(letter, '-' | '_');
-    let is_host = |label: &str| label.starts_with(is_edge) && label.ends_with(is_edge) && label.chars().all(is_inner);
     (
-        until_plain(nodes, |node| &node.name, is_host),
+        until_plain(nodes, |node| &node.name, is_host_label),
         until_plain(services, |service| &service.name, |label| !label.is_empty()),
     )
+}
+
+fn is_host_label(label: &str) -> bool {
+    let is_edge = |letter: char| letter.is_ascii_alphanumeric();
+    let is_inner = |letter: char| is_edge(letter) || matches!(letter, '-' | '_');
+    label.starts_with(is_edge) && label.ends_with(is_edge) && label.chars().all(is_inner)
 }
 
 /// The rows up to the first one whose name is surely valid in DNS.

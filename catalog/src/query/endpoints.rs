@@ -53,7 +53,10 @@ impl EndpointQuery {
         let wanted = Wanted { native: false, tags: &self.tags, meta: &self.meta, scan };
         // All rows but gateways serve this service, so their settings need not be parsed for its name.
         let address = store.virtual_address(&self.service);
-        let address_of = |kind| address.filter(|_| matches!(kind, ServiceKind::Typical | ServiceKind::ConnectProxy));
+        let address_of = |kind| match kind {
+            ServiceKind::Typical | ServiceKind::ConnectProxy => address,
+            _ => None,
+        };
         let instances = wanted
             .select(store, rows.into_iter(), permissions)
             .map(|(node, service)| health::instance(store, node, service))
@@ -108,10 +111,12 @@ impl Store {
         };
 
         let is_gateway = |row: &&ConfigRow| row.entry.kind() == entry_kind;
-        let wildcards = entries.referring_to(WILDCARD).filter(is_gateway);
-        let wildcards = wildcards.filter(|_| self.matches_wildcard(entry_kind, &name));
-        let linked = entries.referring_to(&name).filter(is_gateway).chain(wildcards);
-        let gateways: BTreeSet<_> = linked.map(|row| folded(row.entry.name())).collect();
+        let linked = entries.referring_to(&name).filter(is_gateway);
+        let mut gateways: BTreeSet<_> = linked.map(|row| folded(row.entry.name())).collect();
+        let mut wildcards = entries.referring_to(WILDCARD).filter(is_gateway).peekable();
+        if wildcards.peek().is_some() && self.matches_wildcard(entry_kind, &name) {
+            gateways.extend(wildcards.map(|row| folded(row.entry.name())));
+        }
 
         let instances = gateways.iter().flat_map(|gateway| self.services.of_name(gateway));
         let mut rows: Vec<_> = instances.filter(|instance| instance.kind == kind).collect();

@@ -120,12 +120,11 @@ impl MeshQuery {
             }
             Self::Entries(kind) => {
                 let kinds = kind.as_ref().map_or(Kind::ALL, std::slice::from_ref);
-                let rows = kinds.iter().flat_map(|kind| entries.of_kind(*kind));
-                let is_readable = |row: &&ConfigRow| {
+                let readable = kinds.iter().flat_map(|kind| entries.of_kind(*kind)).filter(|row| {
                     let needed = row.entry.kind().resource(Access::Read, row.entry.name());
                     needed.is_none_or(|(resource, name)| permissions.shows(resource, name))
-                };
-                MeshRows::Entries(rows.filter(is_readable).cloned().collect())
+                });
+                MeshRows::Entries(readable.cloned().collect())
             }
             Self::Chain(request) => return Ok(with(chain(store, request), Rows::Mesh)),
             Self::Intentions => {
@@ -136,10 +135,10 @@ impl MeshQuery {
             }
             Self::IntentionById(id) => MeshRows::Intentions(Vec::from_iter(entries.intention_by_id(id))),
             Self::Matches(side, names) => {
-                let matches = |name: &String| {
+                let matches = names.iter().map(|name| {
                     Ok((name.clone(), IntentionRef::collect(entries.matching_refs(*side, bare_name(name)), budget)?))
-                };
-                MeshRows::Matches(names.iter().map(matches).collect::<Result<_, _>>()?)
+                });
+                MeshRows::Matches(matches.collect::<Result<_, Overrun>>()?)
             }
             Self::Decision(source, destination) => {
                 MeshRows::Intentions(Vec::from_iter(entries.deciding_intention(source, destination)))
@@ -162,9 +161,8 @@ impl MeshQuery {
                 return Ok((entries.index.max(store.services.index), Rows::Mesh(MeshRows::Intentions(found))));
             }
             Self::Summary(query) => {
-                return Ok(with(query.run(store, scan, permissions, budget)?, |summary| {
-                    Rows::Mesh(MeshRows::Summary(Box::new(summary)))
-                }));
+                let (index, summary) = query.run(store, scan, permissions, budget)?;
+                return Ok((index, Rows::Mesh(MeshRows::Summary(Box::new(summary)))));
             }
             Self::Merged(query) => {
                 let (index, rows) = query.run(store, permissions);

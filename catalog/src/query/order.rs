@@ -52,9 +52,10 @@ pub trait Ranked: Sized {
     /// clients. Returns how many it has put first.
     fn bring_zone(instances: &mut [Self], own: &Locality) -> usize {
         let is_own = |instance: &Self| instance.row().extension.locality.as_ref().is_some_and(|at| at.is_in(own));
-        let zone = |instance: &Self| (!is_own(instance)).then(|| instance.row().extension.locality.clone());
         let weight = |instance: &Self| u64::from(instance.weight());
-        let zones = instances.iter().map(zone).collect::<BTreeSet<_>>().len() as u64;
+        let zones =
+            instances.iter().map(|instance| (!is_own(instance)).then(|| instance.row().extension.locality.clone()));
+        let zones = zones.collect::<BTreeSet<_>>().len() as u64;
         let near: u64 = instances.iter().filter(|instance| is_own(instance)).map(weight).sum();
         let all: u64 = instances.iter().map(weight).sum();
         if near * zones * (100 + OVERLOAD_PERCENT) < all * 100 {

@@ -129,7 +129,8 @@ fn matching<'a>(
 /// The query, if it finds no healthy instance in this store and names other datacenters to try.
 pub fn failover(store: &Store, execution: &Execution, permissions: &dyn Authorizer) -> Option<PreparedQuery> {
     store.prepared.resolve(&execution.name).filter(|query| query.service.failover != Failover::default())?;
-    resolve(store, &execution.name).filter(|_| !finds_healthy(store, execution, permissions))
+    let query = resolve(store, &execution.name)?;
+    if finds_healthy(store, execution, permissions) { None } else { Some(query) }
 }
 
 /// Whether a query finds an instance that it would also find without retention.

@@ -79,11 +79,13 @@ pub(super) fn all<'a>(
         }
         Some(Standings { rows, partial: true })
     };
-    let whole = || Standings { rows: of(&mut scan.instances_by_name(store)), partial: false };
 
     // A removed service or a change of permissions leaves no index on a service, and so needs a full result.
     let after = after.filter(|after| *after >= store.services.extinct.max(store.acl().index()));
-    (index(store), after.and_then(changed).unwrap_or_else(whole))
+    let standings = after
+        .and_then(changed)
+        .unwrap_or_else(|| Standings { rows: of(&mut scan.instances_by_name(store)), partial: false });
+    (index(store), standings)
 }
 
 fn standing(store: &Store, instance: Instance) -> Standing {

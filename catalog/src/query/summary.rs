@@ -63,14 +63,12 @@ impl SummaryQuery {
             (None, _) => (dump::all(store, scan, permissions), Consumers::new()),
         };
 
+        let intentions = sides.flat_map(|(side, name)| entries.matching_refs(side, name));
         let summary = Summary {
             nodes,
             links,
             protocol: subject.map(|name| entries.protocol(name)).unwrap_or_default(),
-            intentions: IntentionRef::collect(
-                sides.flat_map(|(side, name)| entries.matching_refs(side, name)),
-                budget,
-            )?,
+            intentions: IntentionRef::collect(intentions, budget)?,
             consumers,
             allows_by_default: self.allows_by_default,
         };

@@ -167,7 +167,7 @@ pub(super) fn all(store: &Store, permissions: &dyn Authorizer) -> (Index, Vec<Tr
         let name = folded(trouble.cause.name());
         let is_down = down.contains(&*name);
         // The instances of a crash loop are younger than its outage.
-        let outage_ms = misses.get(&*name).and_then(Misses::down_since_ms).filter(|_| is_down);
+        let outage_ms = if is_down { misses.get(&*name).and_then(Misses::down_since_ms) } else { None };
         trouble.since_ms =
             trouble.since_ms.into_iter().chain(outage_ms.map(|ms| store.clock().saturating_add(ms))).min();
         troubles.push((is_down, trouble));

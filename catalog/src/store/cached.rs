@@ -62,13 +62,11 @@ impl Store {
 
         let is_selected = self.selector(scope)?;
         let is_accepted = |id: &ServiceId| !denied.contains(&id.folded());
-        let is_visible = |service: &Service| {
+        let visible = services.filter(|service| is_selected(service)).filter(|service| {
             permissions.service_read(&service.name)
                 || self.services.of_name(&service.name.folded()).any(|shown| shown.name == service.name)
-        };
-        let own: Vec<_> = services
-            .filter(|service| is_selected(service) && is_visible(service) && is_accepted(&service.id))
-            .collect();
+        });
+        let own: Vec<_> = visible.filter(|service| is_accepted(&service.id)).collect();
         let listed: Vec<_> = self.services.of_node(&key).filter(|service| is_selected(service)).collect();
         if own.is_empty() && listed.is_empty() {
             return None;

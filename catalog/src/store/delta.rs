@@ -69,7 +69,10 @@ impl PartHistory {
 
     /// Moves on to a later state of the same log. `None` if the history must start again.
     pub fn advance(mut self, whole: &Store, permissions: &dyn Authorizer) -> Option<Self> {
-        let mut nodes = whole.changed_nodes(&self.nodes).filter(|_| basis(whole, &self.scope) == self.basis)?;
+        if basis(whole, &self.scope) != self.basis {
+            return None;
+        }
+        let mut nodes = whole.changed_nodes(&self.nodes)?;
         self.nodes = whole.node_versions();
         let rows = whole.part_on(&self.scope, &nodes).seen_by(permissions);
 

@@ -115,7 +115,8 @@ impl Store {
     pub(crate) fn probed_for<'a>(&'a self, instance: &'a Service) -> Option<&'a Service> {
         let mut proxies = self.services.in_mesh_on(&instance.name.folded(), &instance.node.folded());
         let proxy = proxies.find(|proxy| destination_of(proxy) == Some(instance.id.folded()));
-        let probed = proxy.filter(|_| self.feature_level >= LIVENESS_LEVEL).map_or(instance, |proxy| proxy);
+        let probed =
+            if self.feature_level >= LIVENESS_LEVEL { proxy.map_or(instance, |proxy| proxy) } else { instance };
         (instance.port != 0 && probed.port != 0).then_some(probed)
     }
 
@@ -177,9 +178,8 @@ impl Store {
 
     fn liveness(&self, Key([node, id]): &Key<2>, row: &Row) -> Liveness {
         let is_ranked = self.feature_level >= LIVENESS_LEVEL && matches!(row.state, State::Warning | State::Critical);
-        let Some(instance) = self.services.get(node, id).filter(|_| is_ranked) else {
-            return Liveness::default();
-        };
+        let ranked = if is_ranked { self.services.get(node, id) } else { None };
+        let Some(instance) = ranked else { return Liveness::default() };
 
         let own = self.checks.of_instance(node, id).iter().filter(|check| !check.is_reachability());
         // If only its node has a failing check, its own have reached it.
@@ -201,8 +201,8 @@ impl Store {
 
     pub(super) fn update_health_settings(&mut self, name: &str, change: &mut Change) {
         let name: Arc<str> = folded(name).into();
-        let entry =
-            self.config_entries().get(Kind::ServiceDefaults, &name).filter(|_| self.feature_level >= HEALTH_LEVEL);
+        let has_settings = self.feature_level >= HEALTH_LEVEL;
+        let entry = if has_settings { self.config_entries().get(Kind::ServiceDefaults, &name) } else { None };
         // Only an earlier release can have stored invalid values, which had no meaning there.
         let new =
             entry.and_then(|row| Settings::parse(row.entry.meta()).ok()).filter(|new| *new != Settings::default());
@@ -318,8 +318,8 @@ impl Store {
         if self.retention.settings_of(&row.pool).is_probed {
             row.reachability = own.iter().find(|check| check.is_reachability()).map(|check| check.status);
         }
-        if self.feature_level >= LIVENESS_LEVEL {
-            row.reachability = row.reachability.filter(|_| self.probed_for(instance).is_some());
+        if self.feature_level >= LIVENESS_LEVEL && row.reachability.is_some() && self.probed_for(instance).is_none() {
+            row.reachability = None;
         }
         Some(row)
     }

@@ -143,9 +143,10 @@ impl Store {
 
     /// For a check of the type `session`, the name of the session that makes it pass.
     fn session_name_of(&self, check: &Check) -> Option<String> {
-        let definition =
-            check.definition.as_ref().filter(|_| self.feature_level >= HEALTH_LEVEL && check.kind == "session")?;
-        Some(definition.extra().get("SessionName")?.as_str()?.to_owned())
+        if self.feature_level < HEALTH_LEVEL || check.kind != "session" {
+            return None;
+        }
+        Some(check.definition.as_ref()?.extra().get("SessionName")?.as_str()?.to_owned())
     }
 
     /// Updates the checks of type `session` for the sessions that this entry has created or ended. This loops, because

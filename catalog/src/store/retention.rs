@@ -125,7 +125,8 @@ impl Row {
     fn expiry_ms(&self) -> Option<u64> {
         let start_ms = match self.state {
             State::Departed(ms) => Some(ms),
-            _ => self.failed_ms.filter(|_| self.may_serve() && !self.is_expired),
+            _ if self.may_serve() && !self.is_expired => self.failed_ms,
+            _ => None,
         };
         match (start_ms, self.node_state) {
             (Some(ms), _) => Some(ms.saturating_add(RETENTION_MS)),

@@ -119,8 +119,11 @@ impl Store {
         request: &InstanceChange,
         change: &mut Change,
     ) -> Result<(), Refusal> {
+        fn gone(id: &str) -> Refusal {
+            Refusal::SharedNode(SharedNodeRefusal::Deregistered(id.to_owned()))
+        }
+
         // Rules are case-sensitive, so another spelling is another service.
-        let gone = |id: &str| Refusal::SharedNode(SharedNodeRefusal::Deregistered(id.to_owned()));
         let own_instance = |id: &str| {
             self.service(SHARED_NODE, id).filter(|instance| instance.name == *service).ok_or_else(|| gone(id))
         };
@@ -136,12 +139,8 @@ impl Store {
                 self.register_shared(Some(instance), checks, change)?;
             }
             InstanceChange::Define { instance, checks, replacement } => {
-                self.define_instance(
-                    Service { name: service.clone(), ..Service::clone(instance) },
-                    checks,
-                    *replacement,
-                    change,
-                )?;
+                let instance = Service { name: service.clone(), ..Service::clone(instance) };
+                self.define_instance(instance, checks, *replacement, change)?;
             }
             InstanceChange::RegisterCheck(check) if self.feature_level >= SHARED_DEFINITIONS_LEVEL => {
                 let instance = Arc::clone(own_instance(&check.service_id)?);

@@ -61,11 +61,14 @@ fn decode(bytes: &mut [u8], request: &Message) -> Option<Message> {
     *flags |= u8::from(OpCode::Update) << OPCODE_MASK.trailing_zeros();
     let is_truncated = *flags & TRUNCATED != 0;
 
-    let mut response = parse(bytes).or_else(|| {
+    let mut response = match parse(bytes) {
         // It may end inside a record (RFC 2181 §9). The client needs only the flag, so the records are dropped.
-        bytes.get_mut(6..12).filter(|_| is_truncated)?.fill(0);
-        parse(bytes)
-    })?;
+        None if is_truncated => {
+            bytes.get_mut(6..12)?.fill(0);
+            parse(bytes)?
+        }
+        parsed => parsed?,
+    };
     response.metadata.op_code = OpCode::Query;
 
     let matches = response.metadata.message_type == MessageType::Response
