@@ -155,8 +155,8 @@ impl Client {
     ) -> Result<reqwest::Response, ClientError> {
         let (head, body) = request.into_parts();
         let url = Url::parse(&head.uri.to_string()).or(Err(ClientError::Invalid))?;
-        let client = self.direct.as_ref().filter(|_| is_local(&url)).unwrap_or(&self.proxied);
-        let request = client.request(head.method, url).headers(head.headers).timeout(timeout);
+        let direct = if is_local(&url) { self.direct.as_ref() } else { None };
+        let request = direct.unwrap_or(&self.proxied).request(head.method, url).headers(head.headers).timeout(timeout);
         let request = if body.is_empty() { request } else { request.body(body) };
         request.send().await.map_err(|error| match error.into() {
             ClientError::Connect(cause) if self.direct.is_none() => {

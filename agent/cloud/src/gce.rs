@@ -73,7 +73,7 @@ impl<'a> Selector<'a> {
     fn address(&self, instance: Instance) -> Option<String> {
         let has_tag = self.tag.is_none_or(|tag| instance.tags.items.iter().any(|item| item == tag));
         let has_label = self.label.is_none_or(|(key, value)| instance.labels.get(key).is_some_and(|has| has == value));
-        instance.network_interfaces.into_iter().next()?.ip.filter(|_| has_tag && has_label)
+        if has_tag && has_label { instance.network_interfaces.into_iter().next()?.ip } else { None }
     }
 }
 

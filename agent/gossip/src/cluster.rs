@@ -147,7 +147,7 @@ impl Gossip {
     pub(super) fn follow_bootstrap(&mut self, now: Instant, id: Uuid, counter: u64, theirs: Option<Lineage>) {
         let is_candidate =
             |meta: &NodeMeta| is_server(&meta.tags) && !meta.has_log() && !self.is_foreign(meta.lineage());
-        if let Some(theirs) = theirs.filter(|_| self.is_foreign(theirs))
+        if let Some(theirs) = theirs.filter(|theirs| self.is_foreign(Some(*theirs)))
             && is_candidate(&self.meta)
             && self.table.metas.get(&id).is_some_and(|meta| meta.counter == counter && is_candidate(meta))
             && !self.has_servers()
@@ -205,7 +205,7 @@ impl Gossip {
 
     /// Leaves this cluster for another, and forgets all its members.
     pub(super) fn change_cluster(&mut self, now: Instant, lineage: Lineage) {
-        let lost = self.cluster.lineage.filter(|_| !self.has_servers());
+        let lost = if self.has_servers() { None } else { self.cluster.lineage };
         self.cluster.history.leave(lost);
         self.out.push(Output::History(self.cluster.history.clone()));
 

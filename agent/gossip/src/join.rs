@@ -309,10 +309,8 @@ impl Gossip {
             }
             match self.conflict_checks.get(&holder).filter(|(at, _)| now.since(*at) < CHECK_RESULT_TTL) {
                 Some((_, true)) if holder.id == joiner.id => {
-                    let id = joiner.id;
-                    let holder = holder.address;
-                    let joiner = joiner.address;
-                    return Some(Response::Refused(JoinRefused::Clone { id, holder, joiner }));
+                    let refused = JoinRefused::Clone { id: joiner.id, holder: holder.address, joiner: joiner.address };
+                    return Some(Response::Refused(refused));
                 }
                 Some((_, true)) => return Some(taken(holder.address)),
                 Some((_, false)) => unreachable.push(holder),

@@ -223,11 +223,7 @@ impl Gossip {
             self.counts.packets_malformed += 1;
             return;
         };
-        let swim = if swim.is_empty() {
-            None
-        } else if let Ok(swim) = SwimMessage::read(swim) {
-            Some(swim)
-        } else {
+        let Ok(swim) = (!swim.is_empty()).then(|| SwimMessage::read(swim)).transpose() else {
             self.counts.packets_malformed += 1;
             return;
         };

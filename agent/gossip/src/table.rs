@@ -297,7 +297,8 @@ impl Table {
         self.digest = self.digest.minus(entry.digest).plus(digest);
         entry.digest = digest;
 
-        let next = meta.filter(|_| !entry.pruned).map(|meta| Member {
+        let listed = if entry.pruned { None } else { meta };
+        let next = listed.map(|meta| Member {
             id,
             name: meta.name.clone(),
             address: entry.identity.address,

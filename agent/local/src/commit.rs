@@ -216,12 +216,13 @@ impl Local {
 
         let service_name = row.service_name.folded();
         let critical_since = (status == Status::Critical).then(|| since.unwrap_or(now));
-        let same_spec = old.as_ref().and_then(|old| old.spec.as_ref()).is_some_and(|existing| **existing == *spec);
+        let unchanged = previous.filter(|old| old.spec.as_deref() == Some(&*spec));
+        let same_spec = unchanged.is_some();
         if spec.deregister_after.is_some() {
             self.schedule_reaping(now);
         }
         let from_file = origin == Origin::File;
-        let last_contact = previous.filter(|_| same_spec).map(|old| old.last_contact).unwrap_or_default();
+        let last_contact = unchanged.map(|old| old.last_contact).unwrap_or_default();
         let entry = LocalCheck { row, spec: Some(Arc::clone(&spec)), from_file, critical_since, flaps, last_contact };
         self.insert_check(key.clone(), entry);
 

@@ -181,7 +181,7 @@ impl Local {
         let is_direct = |key: &&Key| {
             let check = &self.checks[*key];
             // The outcome of an exposed check is that of its proxy.
-            let spec = check.spec.as_ref().filter(|_| check.row.exposed_port == 0);
+            let spec = if check.row.exposed_port == 0 { check.spec.as_ref() } else { None };
             spec.and_then(|spec| spec.kind.endpoint()).is_some_and(|(host, port)| {
                 port == endpoint.1 && is_host_at(&host, [&endpoint.0, &instance.address, &self.node.address])
             })
@@ -241,7 +241,7 @@ impl Local {
         }
 
         let contact = if may_serve_udp { test.udp } else { test.last.contact };
-        Some(contact.filter(|_| !test.is_misleading).unwrap_or_default())
+        Some(if test.is_misleading { Contact::default() } else { contact.unwrap_or_default() })
     }
 
     fn remove_port_test(&mut self, service: &Key, effects: &mut Vec<Effect>) {

@@ -71,9 +71,8 @@ fn empty() -> Local {
 }
 
 /// Obeys the effects, lets checks fall due, and looks at what readers would.
-fn lives_on(local: &mut Local, effects: Vec<Effect>) {
+fn lives_on(local: &mut Local, mut effects: Vec<Effect>) {
     let mut due = Some(NOW);
-    let mut effects = effects;
     for _ in 0..TIMERS {
         for effect in std::mem::take(&mut effects) {
             let Effect::Persist { ticket, writes } = effect else { continue };

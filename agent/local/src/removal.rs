@@ -44,7 +44,10 @@ impl Local {
         // A proxy goes with its service, and an alias is also critical during maintenance.
         let is_independent = !service.is_sidecar && !matches!(spec.kind, Kind::Alias { .. });
         let takes_default = || is_independent && !service.from_file && !self.checks_of(&key).any(has_limit);
-        spec.deregister_after.or_else(|| self.default_deregister_after.filter(|_| takes_default()))
+        match (spec.deregister_after, self.default_deregister_after) {
+            (None, Some(default)) if takes_default() => Some(default),
+            (own, _) => own,
+        }
     }
 
     /// Deregisters services with a check that has been critical for longer than its definition allows.

@@ -347,7 +347,7 @@ impl AntiEntropy {
 
     /// When [`AntiEntropy::timer`] has something to do.
     pub fn deadline(&self) -> Option<Instant> {
-        let full = self.next_full_sync.filter(|_| self.leader_known && self.fetch.is_none());
+        let full = if self.leader_known && self.fetch.is_none() { self.next_full_sync } else { None };
         let fetch = self.fetch.map(|(_, since)| since + RESPONSE_TIMEOUT);
         let push = self.pushes.values().map(|push| push.since + RESPONSE_TIMEOUT).min();
         let output = self.delayed_outputs.order.first().map(|(until, _)| *until);

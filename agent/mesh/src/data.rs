@@ -264,8 +264,8 @@ pub(crate) fn catalog_row(HealthEntry { node, service, checks, retained, .. }: H
         ..Default::default()
     };
 
-    let check = |Check { id, status, .. }| model::Check { id, status, ..Default::default() };
-    let failing = checks.into_iter().map(check).filter(|check| check.status != Status::Passing);
+    let checks = checks.into_iter().map(|Check { id, status, .. }| model::Check { id, status, ..Default::default() });
+    let failing = checks.filter(|check| check.status != Status::Passing);
     // The catalog marks a retained instance with a check, which the API hides.
     let marker =
         retained.map(|_| model::Check { kind: "_retained".to_owned(), status: Status::Passing, ..Default::default() });

@@ -55,8 +55,8 @@ pub(crate) fn of_filter(settings: &AccessLogs) -> Vec<AccessLog> {
 pub(crate) fn of_listener(settings: &AccessLogs) -> Vec<AccessLog> {
     let no_route =
         || AccessLogFilter { response_flag_filter: Some(ResponseFlagFilter { flags: vec!["NR".to_owned()] }) };
-    let logs = of_filter(settings).into_iter().filter(|_| !settings.disable_listener_logs);
-    logs.map(|log| AccessLog { filter: Some(no_route()), ..log }).collect()
+    let logs = if settings.disable_listener_logs { Vec::new() } else { of_filter(settings) };
+    logs.into_iter().map(|log| AccessLog { filter: Some(no_route()), ..log }).collect()
 }
 
 fn format(settings: &AccessLogs) -> SubstitutionFormatString {

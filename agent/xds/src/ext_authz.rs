@@ -259,7 +259,7 @@ impl Generator<'_> {
             stat_prefix,
             include_peer_certificate,
             transport_api_version: API_V3,
-            allowed_headers: patterns(request.allowed_headers).filter(|_| !is_grpc),
+            allowed_headers: if is_grpc { None } else { patterns(request.allowed_headers) },
             with_request_body: non_default(config.with_request_body),
             clear_route_cache: config.clear_route_cache,
             status_on_error: config.status_on_error.map(|code| HttpStatus { code }),
@@ -297,10 +297,8 @@ impl Generator<'_> {
         let suffix = non_default(number).map(|number| format!("_{number}")).unwrap_or_default();
         let mut cluster = Cluster::new(format!("local_ext_authz{suffix}"), timeout.get());
         let endpoint = Some(Endpoint { address: Some(Address::socket(host, port)) });
-        cluster.assign(
-            if is_ip(host) { STATIC } else { STRICT_DNS },
-            vec![LbEndpoint { endpoint, ..LbEndpoint::default() }],
-        );
+        let discovery_type = if is_ip(host) { STATIC } else { STRICT_DNS };
+        cluster.assign(discovery_type, vec![LbEndpoint { endpoint, ..LbEndpoint::default() }]);
         cluster.set_protocol(if is_grpc { "grpc" } else { "http" });
 
         self.add_cluster(&cluster);

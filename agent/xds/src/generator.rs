@@ -141,8 +141,8 @@ impl<'a> Generator<'a> {
         let own = &*self.snapshot.registration;
         let settings = self.settings;
         let default = ("default", or(&own.address, own.wildcard()), own.port);
-        let tagged = own.tagged_addresses.iter().filter(|_| settings.envoy_gateway_bind_tagged_addresses);
-        let named = tagged.chain(&settings.envoy_gateway_bind_addresses);
+        let tagged = settings.envoy_gateway_bind_tagged_addresses.then_some(&own.tagged_addresses);
+        let named = tagged.into_iter().flatten().chain(&settings.envoy_gateway_bind_addresses);
         let named = named.map(|(name, bound)| (name.as_str(), bound.address.as_str(), bound.port));
 
         let mut addresses: Vec<_> = (!settings.envoy_gateway_no_default_bind).then_some(default).into_iter().collect();

@@ -111,19 +111,13 @@ impl Generator<'_> {
 
             let filter =
                 self.routed_manager(&format!("ingress_upstream_{routes}"), &definition.protocol, &routes).into_filter();
-            let chain = FilterChain {
-                filter_chain_match: owner.map(|offer| FilterChainMatch {
-                    server_names: offer.definition.hosts().to_vec(),
-                    ..Default::default()
-                }),
-                transport_socket: transport(
-                    self.add_leaf(&ingress.leaf),
-                    ingress,
-                    definition,
-                    owner.and_then(own_certificate),
-                ),
-                filters: vec![filter],
-            };
+            let filter_chain_match = owner.map(|offer| FilterChainMatch {
+                server_names: offer.definition.hosts().to_vec(),
+                ..Default::default()
+            });
+            let leaf = self.add_leaf(&ingress.leaf);
+            let transport_socket = transport(leaf, ingress, definition, owner.and_then(own_certificate));
+            let chain = FilterChain { filter_chain_match, transport_socket, filters: vec![filter] };
             ((owner.map_or("", |offer| offer.name), chain), routes)
         };
 

@@ -234,10 +234,8 @@ impl Generator<'_> {
             return self.add_http_intentions(&rbac, &intentions);
         }
         let rules = Some(rbac::rules(&intentions, &self.snapshot.roots, false));
-        filters.insert(
-            0,
-            Filter::new("network.rbac", NetworkRbac { rules, stat_prefix: "connect_authz".to_owned() }.pack()),
-        );
+        let config = NetworkRbac { rules, stat_prefix: "connect_authz".to_owned() }.pack();
+        filters.insert(0, Filter::new("network.rbac", config));
     }
 
     fn add_http_intentions(&mut self, name: &str, intentions: &Intentions) {

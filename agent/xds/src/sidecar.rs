@@ -144,7 +144,8 @@ impl<'a> Generator<'a> {
         }
 
         if let Some(text) = cluster {
-            self.custom_cluster(text, only_cluster(chain).filter(|_| listener.is_none()), Some((outbound, leaf)))?;
+            let cluster_name = if listener.is_none() { only_cluster(chain) } else { None };
+            self.custom_cluster(text, cluster_name, Some((outbound, leaf)))?;
         } else {
             let limits = config.limits.clone().unwrap_or_default();
             let passive_check = config.passive_health_check.clone().unwrap_or_default();
@@ -175,11 +176,8 @@ impl<'a> Generator<'a> {
         let stats = upstream_stats(&upstream.destination_name, &chain.datacenter);
         let (authorized, filters, routes) = if is_http(&chain.protocol) {
             let mut manager = self.routed_manager(&stats, &chain.protocol, &name);
-            (
-                self.add_authorization(&mut manager.http_filters, Stage::Outbound, true),
-                vec![manager.into_filter()],
-                vec![name.clone()],
-            )
+            let authorized = self.add_authorization(&mut manager.http_filters, Stage::Outbound, true);
+            (authorized, vec![manager.into_filter()], vec![name.clone()])
         } else {
             let cluster = only_cluster(chain)?;
             let mut filters = vec![self.tcp_proxy(&stats, RouteAction::to(cluster))];

@@ -42,13 +42,8 @@ impl Generator<'_> {
                 };
                 let chain =
                     self.inbound_chain(&upstream_stats(name, datacenter), &service.protocol, &service.inbound, action);
-                chains.push((
-                    &**name,
-                    FilterChain {
-                        filter_chain_match: Some(FilterChainMatch { server_names: vec![sni], ..Default::default() }),
-                        ..chain
-                    },
-                ));
+                let filter_chain_match = Some(FilterChainMatch { server_names: vec![sni], ..Default::default() });
+                chains.push((&**name, FilterChain { filter_chain_match, ..chain }));
             }
         }
 

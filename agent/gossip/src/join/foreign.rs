@@ -6,7 +6,6 @@
 use super::PendingJoin;
 use crate::core::Gossip;
 use crate::lineage::Lineage;
-use crate::member::Member;
 use crate::output::JoinError;
 use crate::wire::{JoinKind, JoinRefused, NodeMeta, PushPull, RequestOrigin, Response};
 use lictor_base::time::Instant;
@@ -98,8 +97,8 @@ impl Gossip {
     /// Whether the operator's addresses show that this agent belongs in the cluster of these servers.
     fn is_intended_cluster(&self, ticket: &PendingJoin, to: SocketAddr, servers: &[SocketAddr]) -> bool {
         let was_own = |address: &SocketAddr| {
-            let is_there = |member: &Member| member.address == *address && member.is_server();
-            self.cluster.remembered.contains(address) || self.table.members().any(is_there)
+            self.cluster.remembered.contains(address)
+                || self.table.members().any(|member| member.address == *address && member.is_server())
         };
 
         // A server that has lost its disk may have founded another cluster, while this one still has its other servers.

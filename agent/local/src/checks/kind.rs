@@ -312,7 +312,7 @@ impl Kind {
 
 /// The address and the service of a gRPC check. The path of a unix socket leaves no place for a service.
 pub(super) fn grpc_target(target: &str) -> (&str, &str) {
-    target.split_once('/').filter(|_| !target.starts_with(UNIX)).unwrap_or((target, ""))
+    if target.starts_with(UNIX) { (target, "") } else { target.split_once('/').unwrap_or((target, "")) }
 }
 
 /// Passing with this output if the probe has connected, and otherwise critical.

@@ -18,14 +18,8 @@ pub fn kind(definition: &CheckDefinition) -> Result<Kind, InvalidProtocol> {
     let tls = TlsOptions { server_name: definition.tls_server_name.clone(), skip_verify: definition.tls_skip_verify };
 
     let kind = if !url.is_empty() {
-        Kind::Http(HttpCheck {
-            url,
-            method,
-            header,
-            body,
-            disable_redirects: extra.contains_key("DisableRedirects"),
-            tls,
-        })
+        let disable_redirects = extra.contains_key("DisableRedirects");
+        Kind::Http(HttpCheck { url, method, header, body, disable_redirects, tls })
     } else if !tcp.is_empty() {
         match Database::parse(&tcp) {
             Ok(Some(database)) if database.has_password() => return Err(InvalidProtocol::PublishedPassword),

@@ -260,11 +260,8 @@ impl Checks {
         let slow_time = Some(now.since(started)).filter(|duration| *duration > QUICK_RUN_MAX).unwrap_or_default();
         check.slow_until = check.slow_until.max(Some(now + slow_time.saturating_mul(SLOW_FACTOR)));
         if let Some(what) = lacking {
-            return Some(CheckResult {
-                key,
-                status: None,
-                output: format!("Not checked, the status is the last known: {what}"),
-            });
+            let output = format!("Not checked, the status is the last known: {what}");
+            return Some(CheckResult { key, status: None, output });
         }
 
         match outcome {

@@ -73,7 +73,7 @@ impl AntiEntropy {
         for check in local.checks_of(key) {
             let local_row = &local.checks[check];
             let remote_row = remote.checks.get(&(Arc::clone(key), Arc::clone(check)));
-            let remote_row = remote_row.filter(|_| !remote.unconfirmed_checks.contains_key(check));
+            let remote_row = if remote.unconfirmed_checks.contains_key(check) { None } else { remote_row };
             if self.is_check_due(now, key, check, &local_row.row, remote_row, rng) {
                 changed_checks.push(local_row);
             }

@@ -52,7 +52,7 @@ impl AntiEntropy {
                         self.remote.take().unwrap_or_default()
                     }
                     FetchResult::Rows(store) => {
-                        self.fingerprint = store.fingerprint().filter(|_| applied_during_fetch.is_empty());
+                        self.fingerprint = if applied_during_fetch.is_empty() { store.fingerprint() } else { None };
                         self.trust_writes_until = now + UNSEEN_REWRITE_INTERVAL;
                         let mut remote = RemoteState::read(&store, &local.node().name);
                         for command in applied_during_fetch {

@@ -267,19 +267,17 @@ impl<'a> Assembly<'a> {
             let mut unknown = BTreeSet::new();
             let result = self.tracking_unknown(&cluster, &mut unknown, |this| {
                 this.read(Resource::Query(name.clone(), remote), |data| match data {
-                    Data::Query { service, datacenter: found_in, instances } => Some(direct(
-                        service,
-                        cluster.clone(),
-                        &settings,
-                        Arc::clone(instances),
-                        or(found_in, datacenter),
-                    )),
+                    Data::Query { service, datacenter: found_in, instances } => {
+                        let datacenter = or(found_in, datacenter);
+                        Some(direct(service, cluster.clone(), &settings, Arc::clone(instances), datacenter))
+                    }
                     _ => None,
                 })
             });
             let empty = direct(name, cluster, &settings, Instances::default(), datacenter);
             let provisional = (!unknown.is_empty()).then_some(Outbound { unknown, ..empty });
-            self.optional(result)?.or(provisional).filter(|_| !context.is_denied)
+            let outbound = self.optional(result)?.or(provisional);
+            if context.is_denied { None } else { outbound }
         };
 
         let outbound = found.unwrap_or_else(|| {
@@ -419,13 +417,8 @@ impl<'a> Assembly<'a> {
         });
         let instances = all(instances)?;
 
-        Ok(LinkedService {
-            link: link.clone(),
-            inbound: inbound?,
-            protocol: chain?.protocol.clone(),
-            resolver,
-            instances,
-        })
+        let inbound = inbound?;
+        Ok(LinkedService { link: link.clone(), inbound, protocol: chain?.protocol.clone(), resolver, instances })
     }
 }
 
@@ -451,7 +444,8 @@ fn exposed_paths(Registration { proxy, check_source, .. }: &Registration) -> Arc
     let loopback = [Network(Ipv4Addr::new(127, 0, 0, 0).into(), 8), Network(Ipv6Addr::LOCALHOST.into(), 128)];
 
     let exposed = |definition: ExposePath| {
-        let clients = loopback.into_iter().chain(agent.clone()).filter(|_| definition.parsed_from_check).collect();
+        let networks = loopback.into_iter().chain(agent.clone());
+        let clients = if definition.parsed_from_check { networks.collect() } else { Vec::new() };
         ExposedPath { definition, clients }
     };
     proxy.expose.paths.iter().cloned().chain(checks.paths).map(exposed).collect()

@@ -32,10 +32,8 @@ enum List {
 
 impl List {
     fn all<H: Host>(host: &H) -> Vec<Self> {
-        let acl = [RowKind::Policy, RowKind::Role, RowKind::Token]
-            .map(Self::Acl)
-            .into_iter()
-            .filter(|_| host.resolver().enabled());
+        let kinds = host.resolver().enabled().then_some([RowKind::Policy, RowKind::Role, RowKind::Token]);
+        let acl = kinds.into_iter().flatten().map(Self::Acl);
         acl.chain(Kind::ALL.iter().copied().map(Self::Entries)).chain([Self::Queries]).collect()
     }
 
@@ -154,7 +152,7 @@ impl<H: Host> ListCopier<'_, H> {
 
         let (source, errors) = context.consul.compute(|| convert(kind, &mut rows));
         // One invalid intention stops the conversion of the others.
-        if let Some((_, cause)) = errors.first().filter(|_| kind == RowKind::Intention) {
+        if let (RowKind::Intention, Some((_, cause))) = (kind, errors.first()) {
             return Ok(vec![format!("intentions are not copied: {cause}")]);
         }
 

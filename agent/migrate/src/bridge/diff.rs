@@ -66,16 +66,18 @@ impl Rows {
     pub(super) fn writes(&self, target: &Store, cluster: Cluster) -> Vec<Command> {
         let Self { node, services, checks } = self;
         let mut by_service: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let mut changed = BTreeSet::new();
         for check in checks {
             let stored = target.check(&node.name, &check.id).filter(|stored| is_same_check(check, stored, cluster));
-            by_service.entry(check.service_id.folded()).or_default().push((stored.unwrap_or(check), stored.is_none()));
+            by_service.entry(check.service_id.folded()).or_default().push(stored.unwrap_or(check));
+            if stored.is_none() {
+                changed.insert(check.service_id.folded());
+            }
         }
-        let group = |service: &str| by_service.get(service).into_iter().flatten();
-        let differs = |service: &str| group(service).any(|(_, differs)| *differs);
-        let rows = |service: &str| Vec::from_iter(group(service).map(|(check, _)| Check::clone(check)));
+        let rows = |id: &str| Vec::from_iter(by_service.get(id).into_iter().flatten().map(|check| Check::clone(check)));
 
         let mut writes = Vec::new();
-        if differs("") || target.node(&node.name).is_none_or(|stored| !is_same_node(node, stored)) {
+        if changed.contains("") || target.node(&node.name).is_none_or(|stored| !is_same_node(node, stored)) {
             writes.push(register(node, None, rows("")));
         }
         for service in services {
@@ -87,7 +89,7 @@ impl Rows {
                 writes.push(register(node, Some(service), checks()));
             }
             // The checks are also written separately, in case Consul refuses the new version of the service.
-            if stored.is_some() && differs(&id) {
+            if stored.is_some() && changed.contains(&id) {
                 writes.push(register(node, None, checks()));
             }
         }
@@ -97,10 +99,10 @@ impl Rows {
         for service in target.services_of(&node.name).filter(|service| !services.contains(&service.id.folded())) {
             writes.push(Command::Deregister(Deregister::Service(node.name.clone(), service.id.clone())));
         }
-        // lictor's monitors and callers add checks of their own.
-        let is_own = |check: &Check| cluster == Cluster::Lictor && check.is_verdict();
         for check in target.checks_of(&node.name).filter(|check| services.contains(&check.service_id.folded())) {
-            if !checks.contains(&check.id.folded()) && !is_own(check) {
+            // lictor's monitors and callers add checks of their own.
+            let is_own = cluster == Cluster::Lictor && check.is_verdict();
+            if !checks.contains(&check.id.folded()) && !is_own {
                 writes.push(Command::Deregister(Deregister::Check(node.name.clone(), check.id.clone())));
             }
         }

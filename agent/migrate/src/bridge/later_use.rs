@@ -86,7 +86,8 @@ async fn changed_tables<H: Host>(context: &Context<'_, H>, index: Index) -> Resu
     };
 
     let mut names = Vec::new();
-    for (name, target) in LISTS.iter().chain(ACL_LISTS.iter().filter(|_| context.host.resolver().enabled())) {
+    let acl_lists: &[(&str, &str)] = if context.host.resolver().enabled() { &ACL_LISTS } else { &[] };
+    for (name, target) in LISTS.iter().chain(acl_lists) {
         let Some(reply) = read(target).await? else { continue };
         if reply.index().ok_or_else(|| ConsulError::Malformed((*target).to_owned()))? > index.0 {
             names.push(*name);

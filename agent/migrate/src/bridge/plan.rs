@@ -236,7 +236,7 @@ impl Planner {
         }
 
         // A server has the ID of the one whose files it was given.
-        let node = &Node { id: node.id.filter(|_| same_id.is_none()), ..Node::clone(node) };
+        let node = &Node { id: if same_id.is_some() { None } else { node.id }, ..Node::clone(node) };
         let writes = Rows::mirror(&owner.store, node, owner.has_live_member(name)).writes(&target.store, cluster);
         Ok((!writes.is_empty()).then_some(Action::Write(writes)))
     }
@@ -285,8 +285,8 @@ fn withhold_mass_loss(plan: &mut Plan, source: &ClusterState, target: &Store, cl
 
     let losses = Vec::from_iter(plan.actions.iter().map(lost).filter(|count| *count > 0));
     let count: usize = losses.iter().sum();
-    let others = || target.nodes().filter(|node| node.is_mirror()).map(|node| usable(&node.name)).sum();
-    if losses.len() >= MASS_LOSS_NODES && 2 * count > others() {
+    let mirrored = target.nodes().filter(|node| node.is_mirror()).map(|node| usable(&node.name));
+    if losses.len() >= MASS_LOSS_NODES && 2 * count > mirrored.sum::<usize>() {
         plan.actions.retain_mut(|action| {
             if let (true, Action::Write(writes)) = (lost(action) > 0, &mut action.2) {
                 // The health of the remaining instances is still mirrored.

@@ -132,7 +132,8 @@ fn grants(state: &mut State, row: &Object<'_>) -> Result<Grants, RowError> {
             state.report.add(TEMPLATES, template_name);
             continue;
         };
-        let name = variable(&policy, "TemplateVariables")?.filter(|_| template.takes_name()).unwrap_or_default();
+        let name = variable(&policy, "TemplateVariables")?;
+        let name = if template.takes_name() { name.unwrap_or_default() } else { String::new() };
         grants.templates.push(TemplatedPolicy { template, name, datacenters: policy.strings("Datacenters")? });
     }
     Ok(grants)

@@ -62,7 +62,10 @@ struct PeeredName {
 pub(super) fn virtual_address(state: &mut State, record: &AddressRecord) {
     let AddressRecord { service, ip, manual_ips } = record;
     let name = service.service_name.as_ref().map_or(&service.name, |nested| &nested.name).lossy();
-    let Some(offset) = ip.0.last_chunk().filter(|_| service.peer.0.is_empty()) else { return };
+    let Some(offset) = ip.0.last_chunk() else { return };
+    if !service.peer.0.is_empty() {
+        return;
+    }
 
     if manual_ips.as_ref().is_some_and(|addresses| !addresses.is_empty()) {
         state.report.add(MANUAL_ADDRESSES, &name);

@@ -157,7 +157,9 @@ impl Session {
         let Some(old) = self.endpoints.get_mut(name) else { return };
         let closes_listener =
             endpoints.as_ref().map_or(old.closes_listener, |new| self.is_java && new.groups.is_empty());
-        if let Some(listener) = self.listeners.get_mut(name).filter(|_| closes_listener != old.closes_listener) {
+        if closes_listener != old.closes_listener
+            && let Some(listener) = self.listeners.get_mut(name)
+        {
             listener.sent = None;
         }
 
@@ -197,12 +199,8 @@ impl Session {
 
         self.nonce = nonce;
         let type_url = format!("{TYPE_PREFIX}{}", kind.name());
-        Some(frame(&DiscoveryResponse {
-            version_info: nonce.to_string(),
-            resources,
-            type_url,
-            nonce: nonce.to_string(),
-        }))
+        let version_info = nonce.to_string();
+        Some(frame(&DiscoveryResponse { version_info, resources, type_url, nonce: nonce.to_string() }))
     }
 
     /// The names whose present content the client has rejected, with its reasons.

@@ -26,8 +26,8 @@ pub(super) fn parse(name: &'static str, text: &str) -> Result<DynamicMessage, Ov
 
     let mut value: Value = serde_json::from_str(text)?;
     let named = value.as_object_mut().and_then(|fields| fields.remove("@type"));
-    let descriptor =
-        TYPES.get_message_by_name(name).filter(|_| named.is_some_and(|named| named == format!("{TYPE_PREFIX}{name}")));
+    let has_type = named.is_some_and(|named| named == format!("{TYPE_PREFIX}{name}"));
+    let descriptor = if has_type { TYPES.get_message_by_name(name) } else { None };
     wrap_unknown(&mut value);
     let message = DynamicMessage::deserialize(descriptor.ok_or(OverrideError::Type(name))?, value)?;
 

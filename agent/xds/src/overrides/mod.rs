@@ -114,7 +114,8 @@ impl Generator<'_> {
     /// Puts the filters that authorize before the author's.
     fn guard_chain(&mut self, chain: &mut DynamicMessage, inbound: Option<&Inbound>) -> Result<(), OverrideError> {
         let protocol = &self.settings.protocol;
-        let manager = http_manager(chain).filter(|_| inbound.is_none() || is_http(protocol));
+        let manager = http_manager(chain);
+        let manager = if inbound.is_none() || is_http(protocol) { manager } else { None };
 
         // A placeholder for the author's filters, before which the others are inserted.
         let mut filters = vec![Filter::default()];
@@ -163,10 +164,8 @@ impl Generator<'_> {
             outbound.chain.targets.iter().zip(outbound.instances.values()).next().ok_or(OverrideError::Chain)?;
         cluster.clear_field_by_name("transport_socket");
         cluster.clear_field_by_name("transport_socket_matches");
-        cluster.transcode_from(&Cluster {
-            transport_socket: Some(self.outbound_tls(leaf, target)),
-            ..Cluster::default()
-        })?;
+        let transport_socket = Some(self.outbound_tls(leaf, target));
+        cluster.transcode_from(&Cluster { transport_socket, ..Cluster::default() })?;
 
         let name = string(&cluster, "name");
         let endpoints = children(&mut cluster, "eds_cluster_config").pop().and_then(|eds| {

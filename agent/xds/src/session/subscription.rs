@@ -172,10 +172,11 @@ impl Subscription {
         // Removals alone have nothing to correct.
         changes.iter().find(|(_, version)| version.is_some())?;
         for (name, _) in &changes {
-            if self.wants(name) {
-                self.versions.insert(name.clone(), UNKNOWN);
+            if !self.wants(name) {
+                continue;
             }
-            if let Some(EncodedResource { version, .. }) = current.get(name).filter(|_| self.wants(name)) {
+            self.versions.insert(name.clone(), UNKNOWN);
+            if let Some(EncodedResource { version, .. }) = current.get(name) {
                 self.rejected
                     .entry(name.clone())
                     .or_insert_with(|| RejectedResource { version: version.clone(), ..RejectedResource::default() });
