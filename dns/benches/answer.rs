@@ -56,6 +56,7 @@ fn bench(bencher: Bencher<'_, '_>, instances: usize, name: &str, kind: RecordTyp
     let mut message = Message::new(1, MessageType::Query, OpCode::Query);
     message.add_query(Query::query(Name::from_ascii(name).expect("a name"), kind));
     let bytes = message.to_vec().expect("encodes");
+
     let mut out = Vec::new();
     let mut turn = 0u64;
     bencher.bench_local(|| {

@@ -481,6 +481,7 @@ impl Question {
             }
             edns
         });
+
         if !self.size_limits(settings).accepts(wire::write(&reply, true, out)) {
             // The client asks again over TCP.
             reply.answers.clear();
@@ -524,6 +525,7 @@ impl Question {
         reply.answers = answer.answers;
         reply.authorities = answer.authorities;
         reply.additionals = answer.additionals;
+
         reply.edns.clone_from(&self.edns);
         if let Some(edns) = &mut reply.edns {
             if answer.code == ResponseCode::NoError && matches!(self.asked.subject, Subject::Prepared(_)) {

@@ -75,6 +75,7 @@ pub fn bind(address: SocketAddr, sockets: usize) -> io::Result<(Vec<UdpSocket>, 
             Err(error) => last_error = error,
         }
     }
+
     let remedy = match last_error.kind() {
         io::ErrorKind::AddrInUse => {
             "another DNS server (perhaps another agent) holds the port: stop it, or set `ports.dns` or `addresses.dns`"

@@ -207,6 +207,7 @@ pub(crate) fn prepared(context: &Context<'_>, name: &str, rng: &mut impl FnMut(u
         ..Execution::default()
     };
     let Some((query, mut instances)) = context.rows.execute(&execution) else { return context.nx_domain() };
+
     let ttl = if query.dns_ttl.text.is_empty() {
         ttl(context, &query.service.service)
     } else {

@@ -72,6 +72,7 @@ impl Target {
             .iter()
             .filter(|instance| port(&instance.service).is_some() && selection.includes(&instance.service, false));
         let (chosen, _) = service::select_instances(settings, &self.service, candidates.map(Candidate::from));
+
         // They have kept their order.
         let mut chosen = chosen.iter().peekable();
         let is_chosen =

@@ -85,6 +85,7 @@ impl SizeLimits {
         if total > self.answers_max {
             truncate(&mut reply, self.answers_max);
         }
+
         // Each step drops more than the one before.
         let steps: [fn(&mut Message, &Self); 5] = [
             |_, _| {},

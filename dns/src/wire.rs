@@ -65,6 +65,7 @@ impl<'m, 'o> Writer<'m, 'o> {
         };
         let header = Header { metadata: reply.metadata, counts }.emit(&mut BinEncoder::new(out));
         debug_assert!(header.is_ok(), "there is room for a header");
+
         let mut writer = Self { out, compress, names: BTreeMap::new(), saved: 0 };
         for query in &reply.queries {
             writer.name(query.name(), true);

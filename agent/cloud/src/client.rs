@@ -128,6 +128,7 @@ impl Client {
         let mut delays_left = limits.timeout / 2;
         let mut backoff = BACKOFF;
         let mut rng = Rng::new(RandomState::new().hash_one(()));
+
         let attempts = async {
             loop {
                 let response = self.send(request.clone(), limits).await?;
@@ -142,6 +143,7 @@ impl Client {
                 sleep(delay).await;
             }
         };
+
         timeout(limits.timeout, attempts)
             .await
             .map_err(|_elapsed| ClientError::Transport("operation timed out".to_owned()))?

@@ -55,10 +55,12 @@ impl Gossip {
         if self.checks.len() >= CHECKS_MAX {
             return false;
         }
+
         self.last_id += 1;
         let check_id = self.last_id;
         let nonce = self.rng.number();
         self.checks.insert(check_id, Check { target, purpose, nonce, pings: 0, connection_refused: false });
+
         let suspected = match purpose {
             CheckPurpose::Confirm(incarnation) | CheckPurpose::Exited(incarnation) => {
                 Some((target.counter, incarnation))

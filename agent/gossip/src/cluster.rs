@@ -169,6 +169,7 @@ impl Gossip {
         let mut tags = (*self.meta.tags).clone();
         tags.remove(LINEAGE_TAG);
         self.update_tags(tags);
+
         // Servers without a log may be about to follow.
         let decided = self.table.metas.values().filter(|meta| meta.has_log() || !is_server(&meta.tags));
         for meta in decided.cloned().collect::<Vec<_>>() {
@@ -192,6 +193,7 @@ impl Gossip {
         if !is_foreign {
             return;
         }
+
         let is_listed = self.table.reported(meta.id).is_some();
         if let Some(entry) = self.table.entries.get_mut(&meta.id).filter(|entry| entry.identity.counter <= meta.counter)
         {

@@ -444,6 +444,7 @@ impl Gossip {
         if is_duplicate || entry.identity.counter > left.counter || (left.forced && entry.is_live()) {
             return;
         }
+
         entry.left = entry.left.max(Some(left.counter));
         entry.pruned |= left.prune;
         if entry.is_live() {
@@ -452,6 +453,7 @@ impl Gossip {
             let down = MemberUpdate::down(entry.identity);
             self.apply_update(now, down, false);
         }
+
         self.dirty.insert(left.id);
         let transmits = self.retransmit_limit() * 2;
         self.broadcasts.push(Key::Left(left.id), transmits, || wire::write(&Item::Left(left)));
@@ -511,6 +513,7 @@ impl Gossip {
             }
         }
         self.report_list(now);
+
         if self.phase != Phase::Present {
             return;
         }
@@ -579,6 +582,7 @@ impl Gossip {
             holders.push((self.me(), self.is_present()));
         }
         let Some(&(this, is_live)) = holders.iter().find(|(identity, _)| identity.id == id) else { return };
+
         for (other, other_is_live) in holders.into_iter().filter(|(identity, _)| identity.id != id) {
             let earlier = if (this.counter, this.id) < (other.counter, other.id) { this } else { other };
             match (is_live, other_is_live) {

@@ -260,6 +260,7 @@ impl Gossip {
             self.send_meta(state.from.address);
             return Response::Refused(JoinRefused::NotMe);
         }
+
         // A single row means that the sender only lacks this agent's metadata.
         let wants_all = state.rows.len() > 1;
         if self.is_joining() || (wants_all && self.defers_list(now)) {
@@ -330,6 +331,7 @@ impl Gossip {
             }
             return;
         }
+
         let before = self.me();
         let target = state.from.id;
         self.merge(now, state, None);

@@ -68,6 +68,7 @@ impl Gossip {
             self.out.push(Output::JoinFailed { ticket, failures });
             return;
         }
+
         self.joins.insert(ticket, PendingJoin { kind, waiting: addresses.len(), ..PendingJoin::default() });
         for to in addresses {
             self.send_join(now, ticket, to, 0);

@@ -120,6 +120,7 @@ pub fn packets() -> Seeds {
 pub fn fire(announcement: EventRequest) -> Result<Arc<UserEvent>, FireError> {
     let (mut first, mut second) = pair();
     let fired = first.fire(NOW, announcement)?;
+
     let mut packets = Vec::new();
     if let Some(due) = first.deadline() {
         first.timer(due);
@@ -130,6 +131,7 @@ pub fn fire(announcement: EventRequest) -> Result<Arc<UserEvent>, FireError> {
             second.packet(NOW, identity(1).address, &bytes);
         }
     }
+
     let heard = second.outputs().into_iter().any(|output| matches!(output, Output::Heard(heard) if heard == fired));
     assert!(heard, "what is fired is heard");
     Ok(fired)

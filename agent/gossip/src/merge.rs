@@ -70,6 +70,7 @@ impl Gossip {
             let row = rows.swap_remove(at);
             self.merge_own_row(now, &row);
         }
+
         let mut merge = Merge { rows: rows.into_iter(), from, rebroadcast, pending_join };
         self.merge_slice(now, &mut merge);
         if merge.rows.len() == 0 || self.merges.len() >= MERGES_MAX {

@@ -120,6 +120,7 @@ impl Gossip {
                 });
             }
         }
+
         if rekeying.in_flight > 0 {
             self.rekeying.insert(ticket, rekeying);
         } else if rekeying.dry_run && rekeying.responses.iter().all(|response| response.keys.is_ok()) {

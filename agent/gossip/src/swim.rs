@@ -568,6 +568,7 @@ impl Gossip {
         if !self.is_suspect(&identity, incarnation) {
             return self.update_suspicion(now, id);
         }
+
         self.apply_update(now, MemberUpdate::down(identity), is_confirmed);
         if let Some(entry) = self.table.entries.get_mut(&id) {
             entry.unconfirmed = !is_confirmed;

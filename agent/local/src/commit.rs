@@ -254,6 +254,7 @@ impl Local {
             Some(row) => maintenance::check(&row.id, reason),
         };
         let row = self.with_labels(row);
+
         let entry = LocalCheck {
             spec: None,
             from_file: false,
@@ -279,6 +280,7 @@ impl Local {
         if old.as_ref().is_some_and(|old| old.row == row && old.credential() == credential) {
             return;
         }
+
         if let Some(old) = old {
             let former = old.row.service_id.folded();
             self.by_service.remove(&(former, Arc::clone(&key)));

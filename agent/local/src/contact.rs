@@ -95,6 +95,7 @@ impl Local {
             self.contacts.stale.extend(check.last_contact.update(contact).then(|| check.row.service_id.folded()));
             return;
         }
+
         if let Some(service) = key.strip_prefix(UDP_PREFIX).map(Key::from)
             && let Some(test) = self.contacts.tests.get_mut(&service)
         {
@@ -102,6 +103,7 @@ impl Local {
             self.contacts.stale.extend((test.udp.replace(contact) != Some(contact)).then_some(service));
             return;
         }
+
         let Some(service) = key.strip_prefix(TCP_PREFIX).map(Key::from) else { return };
         let is_failing = self.is_failing(&service);
         let Some(test) = self.contacts.tests.get_mut(&service) else { return };

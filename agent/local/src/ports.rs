@@ -61,6 +61,7 @@ impl Local {
                 _ => {}
             }
         }
+
         reserved.extend(stored.sidecars.values());
         self.exposure.inheriting.clone_from(&stored.inheriting);
         self.ports = Ports { ranges, stored, reserved: Some(reserved) };

@@ -56,6 +56,7 @@ impl Local {
             || self.checks.values().any(|check| self.deregister_after(check).is_some());
         self.reap_at = limited.then(|| now + REAP_INTERVAL);
         self.postpone_during_maintenance(now);
+
         let expired: BTreeMap<Key, ServiceId> = self
             .checks
             .iter()
@@ -69,6 +70,7 @@ impl Local {
             })
             .map(|check| (check.row.service_id.folded(), check.row.service_id.clone()))
             .collect();
+
         for (key, id) in expired {
             // A sidecar has gone with its service.
             if !self.services.contains_key(&key) {

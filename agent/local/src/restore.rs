@@ -91,6 +91,7 @@ impl Local {
             }
             self.remove_service(key, effects);
         }
+
         let undefined: Vec<Key> = self
             .checks
             .iter()

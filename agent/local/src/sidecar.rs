@@ -160,11 +160,13 @@ impl Local {
         if *range.start() == 0 || range.is_empty() {
             return Err(Refused::SidecarPortsDisabled);
         }
+
         let key = sidecar.service.id.folded();
         let staged = self.staged.values().filter_map(|change| Some(&change.service_spec()?.service));
         let services = self.services.values().map(|entry| &*entry.row).chain(staged);
         let (own, others): (Vec<_>, Vec<_>) = services.partition(|service| service.id.folded() == key);
         let taken: BTreeSet<u16> = others.iter().map(|service| service.port).collect();
+
         let stored = self.ports.stored.sidecars.get(&key).copied().filter(|port| !taken.contains(port));
         let previous = own.last().map(|service| service.port).or(stored).filter(|port| range.contains(port));
         let is_reserved = |port: &u16| self.ports.reserved.as_ref().is_some_and(|reserved| reserved.contains(port));

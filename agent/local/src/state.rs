@@ -433,6 +433,7 @@ impl Local {
         } else {
             head(output, spec.output_max.min(self.options.output_max))
         };
+
         let before = check.row.status;
         let (status, output) = self.damp_flapping(now, &key, status, output);
         self.scheduler.beat(now, &key);
@@ -457,6 +458,7 @@ impl Local {
         if self.options.flap_half_life.is_zero() {
             return (status, output);
         }
+
         // A flapping check is not critical continuously, so the time until deregistration starts again.
         check.critical_since = check.critical_since.map(|_| now);
         // Feature level 13 recognizes a closed port only by the output.

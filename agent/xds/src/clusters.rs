@@ -202,6 +202,7 @@ impl Cluster {
             "maglev" => 5,
             _ => 0,
         };
+
         let least_request = balancer.least_request_config.as_ref();
         self.least_request_lb_config =
             least_request.map(|config| LeastRequestLbConfig { choice_count: non_default(config.choice_count) });

@@ -187,6 +187,7 @@ fn transport(
         cert_resource,
         cluster_name: first(|sds| &sds.cluster_name).unwrap_or_default(),
     });
+
     let limits = TlsParameters {
         min_version: or(&own.min_version, &common.min_version).to_owned(),
         max_version: or(&own.max_version, &common.max_version).to_owned(),
@@ -203,6 +204,7 @@ fn protection(service: &IngressService, defaults: IngressDefaults, failures: Fai
         max_pending_requests: limit(service.max_pending_requests, defaults.max_pending_requests),
         max_concurrent_requests: limit(service.max_concurrent_requests, defaults.max_concurrent_requests),
     };
+
     let own = service.passive_health_check.clone().unwrap_or_default();
     let common = defaults.passive_health_check.unwrap_or_default();
     let passive_check = PassiveHealthCheck {
@@ -212,5 +214,6 @@ fn protection(service: &IngressService, defaults: IngressDefaults, failures: Fai
         max_ejection_percent: own.max_ejection_percent.or(common.max_ejection_percent),
         base_ejection_time: own.base_ejection_time.or(common.base_ejection_time),
     };
+
     Protection { limits, passive_check, failures }
 }

@@ -245,6 +245,7 @@ impl Generator<'_> {
             typed_config: Some(HttpRbac { rules: Some(rbac::rules(intentions, roots, true)) }.pack()),
         };
         let encoded = self.add(Kind::Filter, name, EncodedResource::new(&config(intentions)));
+
         if let Some(first) = intentions.by_source.iter().find(|intention| rbac::regexes(intention).next().is_some()) {
             let mut simpler = intentions.clone();
             for intention in simpler.by_source.iter_mut().filter(|intention| rbac::regexes(intention).next().is_some())

@@ -108,6 +108,7 @@ fn denied(http: &HttpPermission) -> Permission {
         let paths = vec![has_path(path), matches_path(spellings), matches_path(path_patterns::with_dot_segment())];
         rules.push(any_of(paths));
     }
+
     for header in &http.header {
         if header.invert {
             rules.push(inverted(header));
@@ -159,6 +160,7 @@ fn in_any_line(header: &HeaderMatch) -> Option<HeaderMatch> {
     if name.starts_with(':') {
         return None;
     }
+
     let line = if !exact.is_empty() {
         literal(exact)
     } else if !prefix.is_empty() {

@@ -111,6 +111,7 @@ impl<'a> Generator<'a> {
             let limit = ConnectionLimit { stat_prefix, max_connections: Some(max.into()) };
             chain.filters.insert(0, Filter::new("network.connection_limit", limit.pack()));
         }
+
         let port = non_default(settings.bind_port).unwrap_or(own.port);
         let mut listener = self.listener(PUBLIC_LISTENER, self.public_host(), port, INBOUND);
         listener.filter_chains.push(chain);
@@ -206,6 +207,7 @@ impl<'a> Generator<'a> {
             listener.name = format!("{name}:{path}");
             listener.address = Some(Address::pipe(path, mode));
         }
+
         listener.filter_chains.push(FilterChain { filters: filters.clone(), ..FilterChain::default() });
         listener.balance(&config.balance_outbound_connections);
         self.add_listener(&listener, routes.clone());
@@ -218,10 +220,12 @@ impl<'a> Generator<'a> {
         let mut cluster = self.local_cluster(format!("exposed_cluster_{local_path_port}{suffix}"), *local_path_port);
         cluster.set_protocol(protocol);
         self.add_cluster(&cluster);
+
         let matcher = Some(RouteMatch { path: Some(path.clone()), ..RouteMatch::default() });
         let route = Route { matcher, route: Some(RouteAction::to(cluster.name)), ..Route::default() };
         let word: String = path.chars().filter(char::is_ascii_alphanumeric).collect();
         let manager = self.http_manager(&format!("exposed_path_filter_{word}_{listener_port}"), protocol);
+
         let mut listener = self.listener(&format!("exposed_path_{word}"), self.public_host(), *listener_port, INBOUND);
         let range = |&Network(address, bits): &Network| CidrRange {
             address_prefix: address.to_string(),

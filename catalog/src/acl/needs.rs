@@ -268,6 +268,7 @@ fn deregister(what: &Deregister, store: &Store, permissions: &dyn Authorizer) ->
     if node_write.is_ok() {
         return Ok(());
     }
+
     match what {
         Deregister::Node(_) => node_write?,
         Deregister::Service(_, id) => match store.service(node, id) {

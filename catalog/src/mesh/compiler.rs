@@ -210,11 +210,13 @@ impl<'a> Compiler<'a> {
     fn router(&mut self, router: &ServiceRouter) -> Result<String, Invalid> {
         let service = &self.request.service;
         self.require_protocol(service)?;
+
         let all = HttpMatch { path_prefix: "/".to_owned(), ..HttpMatch::default() };
         let namespace = DEFAULT.to_owned();
         let partition = DEFAULT.to_owned();
         let itself = RouteDestination { service: service.clone(), namespace, partition, ..RouteDestination::default() };
         let rest = Route { matcher: Some(RouteMatch { http: Some(all) }), destination: Some(itself) };
+
         let mut routes = Vec::new();
         for route in router.routes.iter().chain([&rest]) {
             let (name, subset) = route.destination.as_ref().map_or(("", ""), |to| (&to.service, &to.service_subset));

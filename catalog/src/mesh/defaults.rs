@@ -80,6 +80,7 @@ impl Proxy {
                 )
             })?;
         }
+
         self.merge(defaults);
         Ok(())
     }

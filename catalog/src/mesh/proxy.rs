@@ -217,6 +217,7 @@ impl Upstream {
             peer.is_empty() || datacenter.is_empty(),
             "upstream cannot specify both destination peer and datacenter"
         );
+
         let port = self.local_bind_port != 0;
         let path = !self.local_bind_socket_path.is_empty();
         ensure!(port || path, "upstream local bind port or local socket path must be defined and nonzero");

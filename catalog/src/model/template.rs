@@ -59,6 +59,7 @@ impl PreparedQuery {
         if !self.is_template() {
             return Ok(query);
         }
+
         let template = &self.template;
         let variables = Variables::new(template, &self.name, name)?;
         for (path, text) in strings(&mut query.service) {

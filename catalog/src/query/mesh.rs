@@ -211,6 +211,7 @@ impl MeshQuery {
                 true => Ok(()),
                 false => read(Resource::Intention, &intention.destination_name),
             };
+
         match self {
             Self::Entry(kind, name) => {
                 kind.permit(Access::Read, name, permissions)?;

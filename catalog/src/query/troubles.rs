@@ -278,12 +278,14 @@ fn of_maintenance(store: &Store, checks: &[&Arc<Check>], permissions: &dyn Autho
             services.entry(instance.name.folded()).or_default().push((instance, check));
         }
     }
+
     let trouble = |(name, mut affected): (Arc<str>, Vec<(&Arc<Service>, &Check)>)| {
         store.outage(&name)?;
         affected.retain(|(instance, _)| may_read_instance(permissions, instance));
         let service = affected.first()?.0.name.clone();
         let reasons = affected.iter().map(|(_, check)| check.notes.clone()).collect();
         let since_ms = affected.iter().filter_map(|(_, check)| since_ms(store, check)).max();
+
         // An instance and its node may both be in maintenance.
         let mut seen = BTreeSet::new();
         affected.retain(|(instance, _)| seen.insert((instance.node.folded(), instance.id.folded())));
@@ -338,6 +340,7 @@ fn of_primaries(store: &Store, permissions: &dyn Authorizer) -> Vec<Trouble> {
             services.entry(instance.name.folded()).or_default().insert(address, (node, instance, check));
         }
     }
+
     let mut troubles = Vec::new();
     for (name, mut primaries) in services.into_iter().filter(|(_, primaries)| primaries.len() > 1) {
         primaries.retain(|_, (_, instance, _)| may_read_instance(permissions, instance));
@@ -362,6 +365,7 @@ fn of_agents(store: &Store, failed_nodes: &BTreeSet<Arc<str>>, permissions: &dyn
     };
     let mut troubles: Vec<_> =
         full.filter(|node| permissions.node_read(&node.name)).map(|node| trouble(&node.name)).collect();
+
     for (key, reported) in &store.conditions.rows {
         let Some(node) = store.node(key).filter(|node| permissions.node_read(&node.name)) else { continue };
         // Details name files, addresses and services.

@@ -80,6 +80,7 @@ impl Store {
         let key = folded(&session.node);
         let missing = || Refusal::MissingNode { node: session.node.clone() };
         let node = self.nodes.get(&key).ok_or_else(missing)?.node.name.clone();
+
         for id in session.checks() {
             match self.checks.get(&key, &folded(id)) {
                 None => return Err(Refusal::MissingCheck { check: id.clone() }),
@@ -105,6 +106,7 @@ impl Store {
         let Some(session) = self.sessions.remove(id) else { return };
         self.sessions_changed(&session, change);
         self.end_prepared_of(id, change);
+
         let delay = session.lock_delay.min(LOCK_DELAY_MAX);
         let until_ms = self.time_ms.saturating_add(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX));
         let held: Vec<_> = self.kv.held_by(id).filter_map(|key| self.kv.get(key)).cloned().collect();

@@ -266,6 +266,7 @@ impl Store {
         if cas.is_some() {
             self.configure_ca(update, change)?;
         }
+
         let first = || Some(Authority { create_index: change.index, ..update.successor.as_ref()?.root.clone() });
         let root = self.authority.as_deref().cloned().or_else(first).ok_or(Refusal::NoAuthority)?;
         let rotation =

@@ -268,6 +268,7 @@ impl Resolver {
             cache.remove(&key);
             return;
         }
+
         if cache.len() >= CACHE_MAX && !cache.contains_key(&key) {
             // Evict replies of former recursors first, then the one that expires first.
             let victim = cache.iter().min_by_key(|(other, cached)| (other.servers == key.servers, cached.expires_at));

@@ -95,6 +95,7 @@ impl<S: Source, F: CurrentSettings> Worker<S, F> {
             question.give_up(needs, settings, out);
             return true;
         };
+
         let socket = Arc::clone(&self.socket);
         let shared = Arc::clone(&self.shared);
         let settings = Arc::clone(settings);

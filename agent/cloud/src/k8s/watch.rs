@@ -133,6 +133,7 @@ impl Cluster {
         let mut response = collection.open_watch(&version).await?;
         // Reported only after the watch has opened, so that credentials that may list but not watch fail consistently.
         report(Event::Listed(objects));
+
         let watches = async {
             while let Some(events) = response {
                 let delay = sleep(WATCH_DELAY);
@@ -248,6 +249,7 @@ async fn read_events<T>(
             if !line.ends_with(b"\n") {
                 continue;
             }
+
             let WatchEvent { r#type, object } = API.decode(&line)?;
             let Object { metadata, code, details } = API.decode(object.get().as_bytes())?;
             let key = (metadata.namespace, metadata.name);

@@ -55,6 +55,7 @@ pub fn definition(spec: &CheckSpec) -> Result<CheckDefinition, Unsupported> {
         deregister_after: spec.deregister_after.unwrap_or_default(),
         ..CheckDefinition::default()
     };
+
     let mut extra = Map::new();
     describe(spec.kind.clone(), &mut definition, &mut extra)?;
     let thresholds = [spec.success_before_passing, spec.failures_before_warning, spec.failures_before_critical];
@@ -62,6 +63,7 @@ pub fn definition(spec: &CheckSpec) -> Result<CheckDefinition, Unsupported> {
         extra.insert(THRESHOLDS.to_owned(), thresholds.into());
     }
     definition.set_extra(extra);
+
     if !matches!(spec.kind, Kind::Ttl(_)) {
         kind(&definition)?.validate_protocol()?;
     }
@@ -125,6 +127,7 @@ pub fn spec(name: &str, test: &Test) -> Result<CheckSpec, Unsupported> {
         Test::Reports => return Err(Unsupported::Kind),
     };
     kind.validate_protocol()?;
+
     let (interval, timeout) = test.timing();
     Ok(CheckSpec {
         id: name.into(),

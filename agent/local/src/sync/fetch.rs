@@ -106,6 +106,7 @@ impl AntiEntropy {
             }
             fresh.keep_unconfirmed(former);
         }
+
         let keys = local.services.keys().chain(fresh.services.keys()).cloned();
         let of_checks = fresh.checks.keys().map(|(service, _)| Arc::clone(service));
         let keys: BTreeSet<Key> = keys.chain(of_checks).chain([Key::from("")]).collect();

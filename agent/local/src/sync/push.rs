@@ -219,6 +219,7 @@ impl AntiEntropy {
     pub fn conditions(&self) -> Vec<Condition> {
         let (of_services, of_node): (Vec<_>, Vec<_>) =
             self.refusals.iter().partition(|(unit, _)| matches!(unit, Unit::Service(_)));
+
         let mut conditions = Vec::from_iter(self.overwrite.as_ref().and_then(super::twin::Overwrite::condition));
         if let Some((_, refusal)) = of_node.first() {
             conditions.push(Condition::new(refusal.kind, format!("cannot write {}", refusal.message)));

@@ -118,6 +118,7 @@ pub(super) fn with_target_health(gateways: &[Instance], target: &[Instance], onl
         Health::Warning => Health::Passing,
         health => health,
     };
+
     gateways
         .iter()
         .map(|gateway| Instance {

@@ -319,6 +319,7 @@ impl<'a> Assembly<'a> {
             "remote" => vec![("remote", self.gateways(remote.as_deref()).map(Some))],
             _ => return Ok(self.warn_unreachable(target, "set MeshGateway.Mode to local, remote or none")),
         };
+
         let mut instances = self.instances(&target.service, &target.subset.filter, true, remote)?;
         for (side, gateways) in hops {
             let Some(gateways) = gateways? else { continue };
@@ -364,6 +365,7 @@ impl<'a> Assembly<'a> {
         let leaf = leaf?;
         let entry = entry?;
         let links = links?;
+
         let context = UpstreamContext { roots: &roots, datacenter: leaf.datacenter(), is_denied };
         let services =
             links.iter().filter(|link| link.gateway_kind == ServiceKind::IngressGateway.as_str()).map(|link| {

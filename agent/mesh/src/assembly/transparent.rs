@@ -24,6 +24,7 @@ impl Assembly<'_> {
         if is_denied {
             return Ok(Redirection::default());
         }
+
         let service = own.identity().to_owned();
         let allows_by_default = inbound.intentions.allows_by_default;
         let addresses = read!(self, Resource::ImplicitUpstreams { service, allows_by_default }, VirtualAddresses);
@@ -35,6 +36,7 @@ impl Assembly<'_> {
             }
             (addresses, _) => self.optional(addresses)?.unwrap_or_default(),
         };
+
         let mesh = or_default(read!(self, Resource::MeshEntry, MeshEntry))?;
         Ok(Redirection { addresses, passes_through: !mesh.transparent_proxy.mesh_destinations_only })
     }

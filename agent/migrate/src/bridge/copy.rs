@@ -97,6 +97,7 @@ async fn compare_roots<H: Host>(context: &Context<'_, H>) {
                 continue;
             }
         };
+
         let own = context
             .host
             .view()
@@ -106,6 +107,7 @@ async fn compare_roots<H: Host>(context: &Context<'_, H>) {
         let theirs = roots["ActiveRootID"].as_str().filter(|id| !id.is_empty());
         let differs = own.as_deref().zip(theirs).is_some_and(|(own, theirs)| own != theirs);
         context.report("roots", Ok(Vec::from_iter(differs.then(|| DIFFERENT.to_owned()))));
+
         index = next;
         sleep(context.host, RETRY_DELAY).await;
     }
@@ -201,6 +203,7 @@ impl<H: Host> ListCopier<'_, H> {
                     Some(known) => known,
                     None => self.context.consul.get(&format!("{path}/{}", escape(&key.0)), 0).await?.0[field].clone(),
                 };
+
             // Cached at once: a later request may fail because its row was deleted, and the next attempt resumes from
             // here.
             self.details.insert(key.clone(), row[field].clone());

@@ -168,6 +168,7 @@ pub(super) fn request(write: &Command) -> Option<(&'static str, Value)> {
         }
         _ => return None,
     };
+
     // Older releases refuse the fields of later ones, even empty.
     let service = service.as_ref().and_then(|service| {
         let mut row = without_zeros(&service_json(service))?;
@@ -178,6 +179,7 @@ pub(super) fn request(write: &Command) -> Option<(&'static str, Value)> {
         }
         Some(row)
     });
+
     let check = |Check { id, name, status, notes, output, service_id, kind, .. }: &Check| json!({"CheckID": **id, "Name": name, "Status": status.as_str(), "Notes": notes, "Output": output, "ServiceID": **service_id, "Type": kind});
     let body = json!({
         "ID": node.id, "Node": *node.name, "Address": node.address, "TaggedAddresses": node.tagged_addresses,

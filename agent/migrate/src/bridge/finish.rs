@@ -116,6 +116,7 @@ async fn delayed_keys<H: Host>(
 ) -> Result<Vec<String>, ConsulError> {
     let former: BTreeSet<_> = store.former_locks().filter(|(_, key)| !key.is_empty()).collect();
     let keys = Vec::from_iter(former.into_iter().rev().take(FORMER_LOCKS_MAX).map(|(_, key)| key));
+
     let session = host.secret();
     let mut delayed = Vec::new();
     for keys in keys.chunks(OPERATIONS_MAX) {

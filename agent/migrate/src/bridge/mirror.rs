@@ -233,6 +233,7 @@ async fn act<H: Host>(
                 if error.is_some() && matches!(write, Command::Deregister(Deregister::Check(..))) {
                     continue;
                 }
+
                 let consul_request = if cluster == Cluster::Consul { request(&write) } else { None };
                 let result = match consul_request {
                     Some((path, body)) => {

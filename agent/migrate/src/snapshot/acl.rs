@@ -50,6 +50,7 @@ pub(super) fn policy(state: &mut State, record: &Value) -> Result<(), RowError> 
     for ignored in ignored {
         state.report.add(IGNORED_RULES, format_args!("{name}: {ignored}"));
     }
+
     let description = row.string("Description")?;
     let datacenters = row.strings("Datacenters")?;
     let (create_index, modify_index) = indexes(&row)?;
@@ -201,6 +202,7 @@ pub(super) fn finish(state: &mut State, datacenter: Option<&str>) {
             None => state.report.add(BINDING_RULES, rule.id),
         }
     }
+
     let acl = state.import.store().acl().clone();
     // A secondary datacenter has tokens but no record of a bootstrap. Without one, any caller could get a management
     // token.
@@ -211,6 +213,7 @@ pub(super) fn finish(state: &mut State, datacenter: Option<&str>) {
         // Releases before 1.17 lack the read-only policy.
         state.import.complete_acl();
     }
+
     if let Some(new) = datacenter.filter(|new| !state.datacenter.is_empty() && *new != state.datacenter) {
         state.report.add(RENAMED, format_args!("{} becomes {new}", state.datacenter));
         for name in restricted(&acl, &state.datacenter, new) {

@@ -34,6 +34,7 @@ pub(super) fn registration(state: &mut State, record: &Value) -> Result<(), RowE
         state.report.add(OF_PEERS, peer);
         return Ok(());
     }
+
     if state.import.store().node(&name).is_none() {
         node(state, &row)?;
     }
@@ -55,6 +56,7 @@ fn node(state: &mut State, row: &Object<'_>) -> Result<(), RowError> {
         modify_index,
         ..registration::read_node(row, "NodeMeta")?
     };
+
     if state.datacenter.is_empty() {
         state.datacenter = row.string("Datacenter")?;
     }

@@ -126,6 +126,7 @@ pub(super) fn insert(state: &mut State, value: &Value) -> Result<(), RowError> {
     for warning in support::warnings(&entry) {
         state.report.add(UNSUPPORTED, format_args!("{entry:?}: {warning}"));
     }
+
     let (create_index, modify_index) = indexes(&Object::of(value)?)?;
     state.import.insert(ImportRow::ConfigEntry(ConfigRow { entry: Arc::new(entry), create_index, modify_index }));
     Ok(())

@@ -189,6 +189,7 @@ impl ApiListener {
             !hostname.strip_prefix("*.").unwrap_or(hostname).contains('*'),
             "host {hostname:?} is not valid, a wildcard specifier is only allowed as the left-most label"
         );
+
         for EntryReference { kind, name, .. } in &tls.certificates {
             ensure!(
                 matches!(Kind::parse(kind), Ok(Kind::FileSystemCertificate | Kind::InlineCertificate)),

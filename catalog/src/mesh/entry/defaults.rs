@@ -136,6 +136,7 @@ impl UpstreamConfiguration {
             ensure!(upstream.name.is_empty(), "Name must be empty");
             upstream.validate()
         };
+
         let overrides = self.overrides.iter().filter_map(|upstream| {
             let invalid = named(upstream).err()?;
             Some(format!("error in upstream override for {}:{}: {invalid}", upstream.name, upstream.peer))
