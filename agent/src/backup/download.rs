@@ -1,7 +1,7 @@
 //! Downloads a snapshot into a file, which gets its name only once it is verified and on disk.
 
 use lictor_base::cause::cause;
-use lictor_base::os;
+use lictor_base::os::{self, TemporaryFile};
 use lictor_client::{ClientError, Download, Request, Response};
 use lictor_core::view::OUTDATED_AFTER;
 use lictor_migrate::snapshot::{self, Target};
@@ -36,7 +36,7 @@ pub(crate) async fn save(
     progress: impl Fn(u64),
 ) -> Result<Saved, SaveError> {
     let unwritten = |source| SaveError::Write { path: path.to_owned(), source };
-    let (unverified, mut file) = os::create_temporary(&unverified_path(path)).map_err(unwritten)?;
+    let (unverified, mut file) = TemporaryFile::create(unverified_path(path)).map_err(unwritten)?;
     let request = Request::get("/v1/snapshot").queries(is_stale.then(|| ("stale", String::new())));
     let write = |chunk: &[u8]| {
         progress(chunk.len() as u64);
@@ -50,8 +50,8 @@ pub(crate) async fn save(
         Ok(snapshot::unpack(BufReader::new(file), Target::default()).map(|snapshot| snapshot.meta.index))
     });
     let verified = verified.await.unwrap_or_else(|error| Err(io::Error::other(error))).map_err(unwritten)?;
-    let index = verified.map_err(|source| SaveError::Verify { path: unverified_path(path), source })?;
-    unverified.persist(path).map_err(|failure| unwritten(failure.error))?;
+    let index = verified.map_err(|source| SaveError::Verify { path: unverified.path().to_owned(), source })?;
+    unverified.rename(path).map_err(unwritten)?;
     os::sync_directory_if_readable(&path.with_file_name(".")).map_err(unwritten)?;
     Ok(Saved { index, may_be_outdated })
 }

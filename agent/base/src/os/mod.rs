@@ -9,7 +9,7 @@ mod temporary;
 pub use lock::LockedFile;
 pub(crate) use system::error_text;
 pub use system::{FileOptions, create_private_dir, create_private_dir_all, options_with_mode};
-pub use temporary::{create_temporary, write_temporary};
+pub use temporary::TemporaryFile;
 
 use std::io;
 use std::path::Path;

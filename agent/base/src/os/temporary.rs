@@ -1,23 +1,49 @@
-//! Files that replace others atomically.
+//! Replaces a file atomically.
 
 use super::private_file_options;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::path::Path;
-use tempfile::TempPath;
+use std::path::{Path, PathBuf};
 
-/// Creates a private file. It might take up the last free space, so it is removed with its path unless that is persisted.
-pub fn create_temporary(path: &Path) -> io::Result<(TempPath, File)> {
-    // A leftover may be a link, or readable by others.
-    let _ = fs::remove_file(path);
-    let file = private_file_options().read(true).write(true).create_new(true).open(path)?;
-    Ok((TempPath::try_from_path(path)?, file))
+/// A private file that is removed with this value, unless it was renamed. It might take up the last free space.
+#[derive(Debug)]
+pub struct TemporaryFile {
+    path: PathBuf,
+    is_renamed: bool,
 }
 
-/// As [`create_temporary`], with this content synced.
-pub fn write_temporary(path: &Path, content: &[u8]) -> io::Result<TempPath> {
-    let (temporary, mut file) = create_temporary(path)?;
-    file.write_all(content)?;
-    file.sync_all()?;
-    Ok(temporary)
+impl TemporaryFile {
+    pub fn create(path: PathBuf) -> io::Result<(Self, File)> {
+        // A leftover may be a link, or readable by others.
+        let _ = fs::remove_file(&path);
+        let file = private_file_options().read(true).write(true).create_new(true).open(&path)?;
+        Ok((Self { path, is_renamed: false }, file))
+    }
+
+    /// Creates it with this content, and syncs it.
+    pub fn write(path: PathBuf, content: &[u8]) -> io::Result<Self> {
+        let (temporary, mut file) = Self::create(path)?;
+        file.write_all(content)?;
+        file.sync_all()?;
+        Ok(temporary)
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// The directory is not synced.
+    pub fn rename(mut self, target: &Path) -> io::Result<()> {
+        fs::rename(&self.path, target)?;
+        self.is_renamed = true;
+        Ok(())
+    }
+}
+
+impl Drop for TemporaryFile {
+    fn drop(&mut self) {
+        if !self.is_renamed {
+            let _ = fs::remove_file(&self.path);
+        }
+    }
 }

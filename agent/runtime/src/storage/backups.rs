@@ -2,7 +2,7 @@
 //! save began. Files with other names are never touched.
 
 use lictor_base::cause::cause;
-use lictor_base::os;
+use lictor_base::os::{self, TemporaryFile};
 use lictor_core::archive;
 use lictor_gossip::Lineage;
 use std::path::{Path, PathBuf};
@@ -111,7 +111,7 @@ impl<'a> Directory<'a> {
 
     /// Tests whether a file can be written.
     pub fn probe(&self, now_ms: u64) -> Result<(), DirectoryError> {
-        let written = os::write_temporary(&unverified_path(&self.next_path(now_ms)?), &vec![0; PROBE_BYTES]);
+        let written = TemporaryFile::write(unverified_path(&self.next_path(now_ms)?), &vec![0; PROBE_BYTES]);
         written.map(drop).map_err(failed("write to", self.0))
     }
 

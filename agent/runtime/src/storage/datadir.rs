@@ -20,7 +20,7 @@ use super::deferred;
 use super::peers::Peers;
 use crate::os::clock;
 use lictor_base::os::{
-    LockedFile, create_private_dir_all, is_full, private_file_options, sync_directory, write_temporary,
+    LockedFile, TemporaryFile, create_private_dir_all, is_full, private_file_options, sync_directory,
 };
 use lictor_consensus::file::{self, FileBackend};
 use lictor_consensus::store::{OpenError, stored_node};
@@ -215,7 +215,7 @@ pub(crate) fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
 /// As `replace`, through the temporary file `fresh` in the same directory, which must exist and is not synced.
 /// Only its owner may read the file.
 pub fn replace_via(path: &Path, fresh: &Path, content: &[u8]) -> io::Result<()> {
-    Ok(write_temporary(fresh, content)?.persist(path)?)
+    TemporaryFile::write(fresh.to_owned(), content)?.rename(path)
 }
 
 /// Lets `create` make a database under a temporary name, so that an interrupted first start leaves nothing that looks damaged.

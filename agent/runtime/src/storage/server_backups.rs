@@ -7,7 +7,7 @@
 use super::backups::{BackupFile, Directory, DirectoryError, unverified_path};
 use crate::os::fs::DiskSpace;
 use lictor_base::cause::cause;
-use lictor_base::os;
+use lictor_base::os::{self, TemporaryFile};
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
@@ -110,11 +110,11 @@ impl ServerBackups {
 
         let write_file = || {
             reserve.check(dir, 0)?;
-            let (partial, file) = os::create_temporary(&unverified_path(&path))?;
+            let (partial, file) = TemporaryFile::create(unverified_path(&path))?;
             let mut writer = BufWriter::with_capacity(PIECE_BYTES, BackupWriter { file, dir, reserve });
             write(&mut writer)?;
             drop(writer.into_inner()?);
-            partial.persist(&path)?;
+            partial.rename(&path)?;
             os::sync_directory_if_readable(dir)
         };
 

@@ -3,7 +3,7 @@
 use crate::cli::os;
 use crate::cli::verb::CommandError;
 use lictor_base::cause::cause;
-use lictor_base::os::{create_private_dir_all, write_temporary};
+use lictor_base::os::{TemporaryFile, create_private_dir_all};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::path::{Path, PathBuf};
@@ -64,8 +64,8 @@ pub(super) fn write(dir: &Path, name: &str, mode: u32, text: &str) -> Result<(),
     }
     let model = fs::metadata(&path).or_else(|_| fs::metadata(dir)).map_err(cannot("write into", dir))?;
     let temporary =
-        write_temporary(&dir.join(format!(".new.{name}")), text.as_bytes()).map_err(cannot("write", &path))?;
-    os::fs::inherit_permissions(&temporary, &model, mode)
-        .and_then(|()| Ok(temporary.persist(&path)?))
+        TemporaryFile::write(dir.join(format!(".new.{name}")), text.as_bytes()).map_err(cannot("write", &path))?;
+    os::fs::inherit_permissions(temporary.path(), &model, mode)
+        .and_then(|()| temporary.rename(&path))
         .map_err(cannot("write", &path))
 }
