@@ -6,6 +6,7 @@
 use super::Entry;
 use crate::cli::client;
 use crate::cli::progress::Progress;
+use crate::cli::table::printable;
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
 use lictor_base::json::{BadField, Object, same};
@@ -142,8 +143,12 @@ fn batches(mut entries: &[Entry]) -> impl Iterator<Item = &[Entry]> {
 }
 
 fn write(client: &client::Client, batch: &[Entry]) -> Result<(), CommandError> {
-    let context = |entry: &Entry| CommandError::context(format!("Error! Failed writing data for key {}", entry.key));
-    if let [entry] = batch {
+    let context =
+        |entry: &Entry| CommandError::context(format!("Error! Failed writing data for key {}", printable(&entry.key)));
+    // A large value does not fit into a transaction, whereas a path cannot hold every key.
+    if let [entry] = batch
+        && !entry.key.contains(char::is_control)
+    {
         let value = base64(&entry.value).unwrap_or_default();
         let request = Request::put("/v1/kv/").key(&entry.key).query("flags", entry.flags).body(value);
         return client.send_ok(request).map(drop).map_err(context(entry));

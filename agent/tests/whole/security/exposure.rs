@@ -84,7 +84,7 @@ async fn no_text_forges_a_line_of_a_list() {
 async fn long_ids_and_endless_files_are_refused() {
     let cluster = Cluster::new();
     let agent = dev(&cluster, &[]).await;
-    for (length, is_accepted) in [(2048, true), (2049, false)] {
+    for (length, expected) in [(2048, (200, false)), (2049, (400, true))] {
         let id = "i".repeat(length);
         for (path, body) in [
             ("agent/service/register", json!({"Name": "web", "ID": id, "Check": {"TTL": "1m"}})),
@@ -95,9 +95,8 @@ async fn long_ids_and_endless_files_are_refused() {
             ("catalog/register", json!({"Node": "n", "Address": "192.0.2.1", "Check": {"Name": id}})),
             ("txn", json!([{"Service": {"Verb": "set", "Node": "n", "Service": {"Service": id}}}])),
         ] {
-            let result = cluster.put(&agent, &format!("/v1/{path}"), body.to_string()).await;
-            let is_refused = format!("{result:?}").contains("the limit is 2048");
-            assert!(result.is_ok() == is_accepted && is_refused != is_accepted, "{path}, {length}: {result:?}");
+            let (status, text) = cluster.put(&agent, &format!("/v1/{path}"), body.to_string()).await.unwrap();
+            assert_eq!((status, text.contains("the limit is 2048")), expected, "{path}, {length}: {text}");
         }
     }
 
