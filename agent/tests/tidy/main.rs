@@ -2,6 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 mod errors;
+mod functions;
 mod layers;
 mod page;
 mod prose;
