@@ -177,7 +177,6 @@ impl World {
             now: Instant(1),
             unix_ms: 0,
             speaker: &ANYONE,
-            properties: &[],
         }
     }
 }

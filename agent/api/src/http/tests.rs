@@ -178,15 +178,7 @@ impl World {
     fn plan(&self, call: &Call) -> Plan {
         let now = Instant(5_000_000_000);
         plan(
-            &Context {
-                view: &self.view,
-                local: &self.local,
-                facts: &self.facts,
-                now,
-                unix_ms: 0,
-                speaker: &ANYONE,
-                properties: &[],
-            },
+            &Context { view: &self.view, local: &self.local, facts: &self.facts, now, unix_ms: 0, speaker: &ANYONE },
             call,
         )
     }
@@ -220,7 +212,6 @@ impl World {
                     now,
                     unix_ms: 1_795_656_033_000,
                     speaker: &ANYONE,
-                    properties: &[],
                 };
                 super::autopilot::report(&context, &call, report)
             }

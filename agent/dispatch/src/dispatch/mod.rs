@@ -88,7 +88,7 @@ pub async fn serve<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static Ro
     }
     if route.has(Property::Troubles) {
         // Boxed, so that it does not make every waiting query larger.
-        return Box::pin(troubles::complete(host, host.state().conditions(), call)).await;
+        return (Box::pin(troubles::complete(host, call, route)).await, Some(route));
     }
     if route.has(Property::CreatesSession)
         && let Err(reason) = Box::pin(reboot::completion(host)).await

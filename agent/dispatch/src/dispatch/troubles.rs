@@ -10,7 +10,7 @@ use crate::host::{Host, with_timeout};
 use crate::{authorize, servers};
 use lictor_api::acl::{Permissions, Principal};
 use lictor_api::call::{Call, Params, Reply};
-use lictor_api::conditions::{self, Active, Conditions, is_public, no_leader};
+use lictor_api::conditions::{self, Active, is_public, no_leader};
 use lictor_api::http::answer::Freshness;
 use lictor_api::http::meta::{KNOWN_LEADER, ResponseKind, ResponseMeta};
 use lictor_api::http::route::Route;
@@ -36,22 +36,14 @@ const STALE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Age from which a server's state is reported as outdated.
 const OUTDATED_AGE: Duration = Duration::from_secs(5);
 
-pub(super) async fn complete<H: Host>(
-    host: &H,
-    conditions: &Conditions,
-    call: &Call,
-) -> (Reply, Option<&'static Route>) {
+pub(super) async fn complete<H: Host>(host: &H, call: &Call, route: &'static Route) -> Reply {
     let call = &Call { gzip: false, ..call.clone() };
     let is_remote = http::options::remote_datacenter(host.facts(), call).is_some();
-    let (reply, route) = if is_remote {
-        let (reply, route) = serve_plainly(host, call).await;
-        (Some(reply), route)
-    } else {
-        read(host, call).await
-    };
+    let reply = if is_remote { Some(serve_plainly(host, call, route).await) } else { read(host, call, route).await };
     if let Some(refusal) = reply.as_ref().filter(|reply| reply.status != 200) {
-        return (refusal.clone(), route);
+        return refusal.clone();
     }
+
     let meta = reply.as_ref().map(ResponseMeta::of);
     let has_leader = meta.is_some_and(|meta| meta.known_leader == Some(true));
     let (reported, hides_reports) = if has_leader { reported(host, call).await } else { Default::default() };
@@ -60,7 +52,8 @@ pub(super) async fn complete<H: Host>(
         Ok(caller) => (caller.who.clone(), caller.may.clone()),
         Err(_) => (Principal::Anonymous, Permissions::nothing()),
     };
-    let active = conditions.active(host.now());
+
+    let active = host.state().conditions().active(host.now());
     let recorder = RecordingAuthorizer::new(&permissions);
     let mut known = Vec::new();
     let mut announced = Vec::new();
@@ -80,21 +73,18 @@ pub(super) async fn complete<H: Host>(
     });
     let reply = reply.with(COMPLETED, "true");
     if known.is_empty() && announced.is_empty() && gaps.is_empty() {
-        return (reply, route);
+        return reply;
     }
     let Ok(stored) = serde_json::from_slice(&reply.body) else {
-        return (Reply::text(500, "the server's list of troubles cannot be read: upgrade this agent"), route);
+        return Reply::text(500, "the server's list of troubles cannot be read: upgrade this agent");
     };
     let troubles = [merge(known, stored, announced), gaps].concat();
-    (reply.body(wire::shown(&troubles, http::pretty(host.facts(), call))), route)
+    reply.body(wire::shown(&troubles, http::pretty(host.facts(), call)))
 }
 
 /// Serves a read without the troubles that [`complete`] adds.
-async fn serve_plainly<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static Route>) {
-    match routes::find(host.facts(), call) {
-        Found::Route(route, rest) => (serve_route(host, call, route, rest).await, Some(route)),
-        Found::Answer(reply) => (reply, None),
-    }
+async fn serve_plainly<H: Host>(host: &H, call: &Call, route: &'static Route) -> Reply {
+    Box::pin(serve_route(host, call, route, "".into())).await
 }
 
 /// The list that the leader would give to a token that may read everything. `active`: its own conditions.
@@ -120,18 +110,18 @@ fn merge(known: Vec<WireTrouble>, stored: Vec<WireTrouble>, announced: Vec<WireT
 }
 
 /// The leader's response, or else that of any server; `None` if none responds.
-async fn read<H: Host>(host: &H, call: &Call) -> (Option<Reply>, Option<&'static Route>) {
+async fn read<H: Host>(host: &H, call: &Call, route: &'static Route) -> Option<Reply> {
     let config = &host.facts().config;
     let view = host.view();
     let params = &call.params;
     let is_strict = params.has("consistent");
     let has_leader = if config.server { view.leader.is_some() } else { !servers::addresses(host).is_empty() };
     let has_state = if config.server { view.caught_up || has_leader } else { has_leader };
-    let within = async |timeout, call| with_timeout(host, timeout, Box::pin(serve_plainly(host, call))).await;
-    let is_served = |(reply, _): &(Reply, _)| is_strict || ResponseKind::of(reply) != ResponseKind::ServerError;
+    let within = async |timeout, call| with_timeout(host, timeout, serve_plainly(host, call, route)).await;
+    let is_served = |reply: &Reply| is_strict || ResponseKind::of(reply) != ResponseKind::ServerError;
 
     let first = if is_strict || params.has("index") {
-        Some(Box::pin(serve_plainly(host, call)).await)
+        Some(serve_plainly(host, call, route).await)
     } else if has_leader && !params.has("stale") {
         within(LEADER_TIMEOUT, call).await
     } else {
@@ -139,12 +129,11 @@ async fn read<H: Host>(host: &H, call: &Call) -> (Option<Reply>, Option<&'static
     };
     let mut stale = Call { params: params.without("index").without("max_stale").without("stale"), ..call.clone() };
     stale.params.push("stale", "");
-    let served = match first.filter(is_served) {
+    match first.filter(is_served) {
         Some(served) => Some(served),
         // Even without a state, the request is validated, and refused if the endpoint is blocked.
         None => within(if has_state { STALE_TIMEOUT } else { Duration::ZERO }, &stale).await.filter(is_served),
-    };
-    served.map_or((None, None), |(reply, route)| (Some(reply), route))
+    }
 }
 
 /// The instances that fail for their callers, which only the leader knows, and whether ACLs hide some.
@@ -154,7 +143,11 @@ async fn reported<H: Host>(host: &H, call: &Call) -> (Vec<WireTrouble>, bool) {
         params.push(name, value);
     }
     let call = Call { path: reports::PATH.to_owned(), params, ..call.clone() };
-    let reply = with_timeout(host, LEADER_TIMEOUT, Box::pin(serve_plainly(host, &call))).await.map(|(reply, _)| reply);
+    let reply = match routes::find(host.facts(), &call) {
+        Found::Route(route, _) => with_timeout(host, LEADER_TIMEOUT, serve_plainly(host, &call, route)).await,
+        Found::Answer(reply) => Some(reply),
+    };
+
     let listed = reply.and_then(|reply| match reply.status {
         // A blocked endpoint takes no reports.
         403 => Some((Vec::new(), false)),

@@ -63,7 +63,6 @@ impl<'a> RequestContext<'a> {
             now: host.now(),
             unix_ms: host.unix_ms(),
             speaker: caller,
-            properties: self.route.properties,
         };
         (self.route.handler)(&context, self.call, &self.rest)
     }

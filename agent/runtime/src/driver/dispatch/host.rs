@@ -228,15 +228,8 @@ impl Machine for Dispatcher {
     async fn survey(&self, survey: Survey, call: &Call, view: &View) -> Reply {
         let local = self.handle.local.load_full();
         let facts = &*self.handle.facts;
-        let context = Context {
-            view,
-            local: &local,
-            facts,
-            now: clock::now(),
-            unix_ms: clock::unix_ms(),
-            speaker: &ANYONE,
-            properties: &[],
-        };
+        let context =
+            Context { view, local: &local, facts, now: clock::now(), unix_ms: clock::unix_ms(), speaker: &ANYONE };
 
         match survey {
             Survey::Metrics { prometheus } => {
