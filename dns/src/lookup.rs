@@ -5,7 +5,7 @@ use crate::message::{Needs, Question, finish};
 use crate::recursion::Recursion;
 use crate::rows::{Key, Loaded};
 use crate::settings::Settings;
-use crate::slot::{self, RowVersion, Slots};
+use crate::slot::{self, RowVersion, Slot, SlotKey, Slots};
 use crate::source::{Source, Unavailable};
 use lictor_catalog::Store;
 use lictor_catalog::store::Scope;
@@ -54,9 +54,9 @@ impl<S: Source> Lookup<'_, S> {
 
         let is_large = slots.is_some() && self.is_large(&rows);
         if let Some(slots) = slots {
-            self.assign_slot(question, slots, &rows, is_large);
+            self.assign_slots(question, slots, &rows, is_large);
         }
-        question.is_large = is_large && question.slot.as_ref().is_none_or(|slot| slot.is_down.get().is_none());
+        question.is_large = is_large && !question.scope_slot.as_deref().is_some_and(Slot::is_filled);
         if question.is_large {
             return waiting();
         }
@@ -74,7 +74,7 @@ impl<S: Source> Lookup<'_, S> {
                 rows = remote;
             }
             Some(Loaded::UnknownDatacenter) | None => {
-                question.is_large = is_large && !question.slot.as_ref().is_some_and(|slot| slot.has_answer());
+                question.is_large = is_large && !question.slot.as_deref().is_some_and(Slot::is_filled);
             }
         }
         if question.is_large {
@@ -110,7 +110,7 @@ impl<S: Source> Lookup<'_, S> {
             && self.is_large(rows)
         {
             question.is_large = true;
-            self.assign_slot(question, slots, rows, true);
+            self.assign_slots(question, slots, rows, true);
         }
     }
 
@@ -134,7 +134,9 @@ impl<S: Source> Lookup<'_, S> {
 
         // The rows may have changed while the question waited.
         let version = RowVersion { version: self.version(&rows), loaded: fetched.began };
-        question.slot = slot.filter(|slot| slot.accepts(version, question.arrival));
+        let arrival = question.arrival;
+        question.slot = slot.filter(|slot| slot.accepts(version, arrival));
+        question.scope_slot.take_if(|slot| !slot.accepts(version, arrival));
 
         let is_down = self.is_down(question, &rows);
         if is_down && key.may_fail_over() {
@@ -168,20 +170,22 @@ impl<S: Source> Lookup<'_, S> {
         if self.key.datacenter.is_some() { None } else { self.source.scope_version(rows, &self.key.scope) }
     }
 
-    fn assign_slot(&self, question: &mut Question, slots: &Slots, rows: &S::Held, is_large: bool) {
+    fn assign_slots(&self, question: &mut Question, slots: &Slots, rows: &S::Held, is_large: bool) {
         let Self { key, settings, source } = *self;
         if !key.visible(source, rows).has_instances(&key.scope, slot::INSTANCES_MIN) {
             return;
         }
 
         question.arrival = source.moment();
+        let version = self.version(rows);
         question.slot =
-            slots.get((question.query.clone(), question.answers_max(settings)), self.version(rows), is_large);
+            slots.get(SlotKey::Question(question.query.clone(), question.answers_max(settings)), version, is_large);
+        question.scope_slot = slots.get(SlotKey::Scope(key.scope.clone()), version, is_large);
     }
 
     fn is_down(&self, question: &Question, rows: &S::Held) -> bool {
         let examine = || self.key.is_down(self.source, rows);
-        question.slot.as_ref().map_or_else(examine, |slot| *slot.is_down.get_or_init(examine))
+        question.scope_slot.as_ref().map_or_else(examine, |slot| *slot.is_down.get_or_init(examine))
     }
 
     /// Records whether the rows are stale, and reports the look-up to the source.

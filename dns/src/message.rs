@@ -111,7 +111,9 @@ pub struct Question {
     pub(crate) is_large: bool,
     /// Set for a repeated question about a large service.
     pub(crate) slot: Option<Arc<Slot>>,
-    /// The [moment](Source::moment) at which it got its slot.
+    /// The same for the health of the whole service.
+    pub(crate) scope_slot: Option<Arc<Slot>>,
+    /// The [moment](Source::moment) at which it got its slots.
     pub(crate) arrival: u64,
 }
 
@@ -306,6 +308,7 @@ pub(crate) fn read_decoded(
         stale: false,
         is_large: false,
         slot: None,
+        scope_slot: None,
         arrival: 0,
     }))
 }

@@ -15,9 +15,9 @@ pub(crate) struct Selection<'a> {
 
 impl<'a> Selection<'a> {
     /// A tag may contain dots, so the labels are one tag if any instance has that, healthy or not.
-    pub(crate) fn of<'s>(prefix: Option<&'a str>, mut instances: impl Iterator<Item = &'s Service>) -> Self {
+    pub(crate) fn of(prefix: Option<&'a str>, is_tag: impl FnOnce(&str) -> bool) -> Self {
         let Some(prefix) = prefix else { return Self::default() };
-        if !prefix.contains('.') || instances.any(|instance| has_tag(instance, prefix)) {
+        if !prefix.contains('.') || is_tag(prefix) {
             return Self { tags: vec![prefix], port: None };
         }
         match port_form(prefix) {
@@ -63,7 +63,7 @@ fn tags(labels: &str) -> Vec<&str> {
 }
 
 /// Tags are compared case-insensitively, as in Consul.
-fn has_tag(instance: &Service, tag: &str) -> bool {
+pub(crate) fn has_tag(instance: &Service, tag: &str) -> bool {
     instance.tags.iter().any(|own| own.eq_ignore_ascii_case(tag))
 }
 

@@ -3,7 +3,7 @@
 use crate::answer::{Answer, Context};
 use crate::message::ExtendedError;
 use crate::pool::{self, Member, Pool};
-use crate::selection::{self, Selection, port};
+use crate::selection::{self, Selection, has_tag, port};
 use crate::settings::{self, Near, Settings, Unhealthy};
 use crate::{node, record};
 use hickory_proto::op::ResponseCode;
@@ -30,12 +30,12 @@ pub(crate) fn service(
     if let Some(answer) = draw(context, name, prefix, rng) {
         return answer;
     }
-    let has_port = |instance: &Candidate<'_>| port(instance.service(), context.port, None).is_some();
-    let instances = || context.rows.instances(name).filter(has_port);
-    let selection = Selection::of(prefix, instances().map(|instance| &**instance.service()));
+
+    let is_tag = |tag: &str| with_port(context, name, |service| has_tag(service, tag)).next().is_some();
+    let selection = Selection::of(prefix, is_tag);
     let is_strict =
         context.row_origin.requires_port_name || selection.port.is_some_and(|port| URL_SCHEMES.contains(&port));
-    let candidates = instances().filter(|instance| selection.includes(instance.service(), is_strict));
+    let candidates = with_port(context, name, |service| selection.includes(service, is_strict));
     let Some(prefix) = prefix else { return answer_with_healthy(context, name, candidates, rng) };
 
     let port_form = if selection.port.is_some() { PortForm::of(prefix) } else { None };
@@ -43,21 +43,40 @@ pub(crate) fn service(
     if answer.code == ResponseCode::NoError {
         return answer;
     }
+
     // Like a node's name, a target resolves whatever the health of its instance.
     if prefix.bytes().all(|digit| digit.is_ascii_hexdigit())
-        && let Some(instance) = instances().find(|instance| {
-            Instance::of(context, instance).and_then(|instance| label(context, instance)).as_deref() == Some(prefix)
-        })
+        && let Some(instance) = with_port(context, name, |service| is_target(context, service, prefix)).next()
     {
         return self::answer(context, &mut [instance], ttl(context, name), rng);
     }
+
     // If `a.b.<service>` exists, then `b.<service>` is an empty non-terminal, which must not get NXDOMAIN (RFC 8020).
     let below = Selection::below(prefix);
-    let is_above = instances().filter(|instance| is_included(context.settings, instance)).any(|instance| {
-        below.as_ref().is_some_and(|below| below.includes(instance.service(), is_strict))
-            || instance.service().tags.iter().any(|tag| is_below(tag, prefix))
-    });
+    let has_name_below = |service: &Service| {
+        below.as_ref().is_some_and(|below| below.includes(service, is_strict))
+            || service.tags.iter().any(|tag| is_below(tag, prefix))
+    };
+    let is_above = with_port(context, name, has_name_below).any(|instance| is_included(context.settings, &instance));
     if is_above { context.no_data() } else { answer }
+}
+
+/// The selected instances that have the queried port.
+fn with_port<'a, F: Fn(&Service) -> bool>(
+    context: &Context<'a>,
+    name: &str,
+    is_selected: F,
+) -> impl Iterator<Item = Candidate<'a>> + use<'a, F> {
+    let port_name = context.port;
+    context
+        .rows
+        .selected_instances(name, move |service| port(service, port_name, None).is_some() && is_selected(service))
+}
+
+/// Whether `prefix` is the [label] of this instance.
+fn is_target(context: &Context<'_>, service: &Service, prefix: &str) -> bool {
+    let instance = context.rows.node(&service.node).map(|node| Instance { node, service, weight: 0 });
+    instance.and_then(|instance| label(context, instance)).as_deref() == Some(prefix)
 }
 
 /// The answer from the question's pool, if it has one.

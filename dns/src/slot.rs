@@ -9,6 +9,7 @@ use crate::lock;
 use crate::pool::Pool;
 use crate::settings::Settings;
 use hickory_proto::op::Query;
+use lictor_catalog::store::Scope;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, OnceLock};
 
@@ -25,8 +26,15 @@ pub(crate) struct Slots(Mutex<Table>);
 struct Table {
     settings: Option<Arc<Settings>>,
     second: u32,
-    /// By question and maximum number of answers.
-    slots: HashMap<(Query, usize), Arc<Slot>>,
+    slots: HashMap<SlotKey, Arc<Slot>>,
+}
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub(crate) enum SlotKey {
+    /// For [`Slot::is_down`], which all questions about a service share.
+    Scope(Scope),
+    /// For an answer, with its maximum number of records.
+    Question(Query, usize),
 }
 
 /// Shared with the threads that compute large answers.
@@ -67,11 +75,12 @@ impl Slots {
     }
 
     /// The slot of a question, if its answer is large or it has been asked of this version before.
-    pub(crate) fn get(&self, key: (Query, usize), version: Option<u64>, is_large: bool) -> Option<Arc<Slot>> {
+    pub(crate) fn get(&self, key: SlotKey, version: Option<u64>, is_large: bool) -> Option<Arc<Slot>> {
         let slots = &mut lock(&self.0).slots;
         match slots.get(&key) {
             Some(slot) if slot.rows.get().map_or(is_large, |rows| rows.is(version)) => return Some(Arc::clone(slot)),
-            None if slots.len() >= SLOTS_MAX => return None,
+            // Many tags must not keep out the usual questions.
+            None if slots.len() >= SLOTS_MAX => slots.clear(),
             _ => {}
         }
 
@@ -83,9 +92,9 @@ impl Slots {
 }
 
 impl Slot {
-    /// Whether an answer needs no visit of the instances.
-    pub(crate) fn has_answer(&self) -> bool {
-        self.is_down.get().is_some() && (self.negative.get().is_some() || matches!(self.pool.get(), Some(Some(_))))
+    /// Whether it spares a visit of the instances.
+    pub(crate) fn is_filled(&self) -> bool {
+        self.is_down.get().is_some() || self.negative.get().is_some() || matches!(self.pool.get(), Some(Some(_)))
     }
 
     /// Whether a question that has waited since `arrival`, and now has these rows, may use the slot.
@@ -94,7 +103,7 @@ impl Slot {
             return true;
         }
         // Rows that were loaded after its arrival are recent enough. Other rows must not add to the slot.
-        self.rows.get().is_some_and(|own| own.is(rows.version) || (own.loaded > arrival && self.has_answer()))
+        self.rows.get().is_some_and(|own| own.is(rows.version) || (own.loaded > arrival && self.is_filled()))
     }
 }
 

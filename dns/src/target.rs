@@ -1,7 +1,7 @@
 //! The names of services and the choice of their instances, for clients that get addresses by another protocol.
 
 use crate::name::{Asked, Subject};
-use crate::selection::{self, Selection};
+use crate::selection::{self, Selection, has_tag};
 use crate::service;
 use crate::settings::{Settings, domain};
 use hickory_proto::rr::RecordType;
@@ -64,7 +64,8 @@ impl Target {
     /// Selects the instances that an SRV answer for the service would list by default, each with its port.
     pub fn select(&self, instances: impl Iterator<Item = Instance>, settings: &Settings) -> Vec<(Instance, u16)> {
         let instances: Vec<_> = instances.collect();
-        let selection = Selection::of(self.tag.as_deref(), instances.iter().map(|instance| &*instance.service));
+        let selection =
+            Selection::of(self.tag.as_deref(), |tag| instances.iter().any(|instance| has_tag(&instance.service, tag)));
         let port = |instance: &Service| {
             selection::port(instance, self.port.as_deref(), selection.port.or_else(|| self.numbered_port(instance)))
         };

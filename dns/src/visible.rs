@@ -56,12 +56,21 @@ impl<'a> VisibleRows<'a> {
     }
 
     pub(crate) fn instances(self, service: &str) -> impl Iterator<Item = Candidate<'a>> + use<'a> {
-        query::candidates(self.store, service, None, self.permissions)
+        self.selected_instances(service, |_| true)
+    }
+
+    pub(crate) fn selected_instances<F: Fn(&Service) -> bool>(
+        self,
+        service: &str,
+        is_selected: F,
+    ) -> impl Iterator<Item = Candidate<'a>> + use<'a, F> {
+        query::candidates(self.store, service, None, self.permissions, is_selected)
     }
 
     pub(crate) fn endpoints(self, service: &str, origin: Origin) -> impl Iterator<Item = Candidate<'a>> + use<'a> {
         let is_readable = self.permissions.service_read(service);
-        query::candidates(self.store, service, Some(origin), self.permissions).take_while(move |_| is_readable)
+        query::candidates(self.store, service, Some(origin), self.permissions, |_| true)
+            .take_while(move |_| is_readable)
     }
 
     pub(crate) fn virtual_address(self, service: &str) -> Option<Ipv4Addr> {

@@ -55,15 +55,17 @@ impl Ranked for Candidate<'_> {
 }
 
 /// The readable instances of a service, or with an `origin` those through which it is reached. By node and ID.
-pub fn candidates<'a>(
+/// Only those that `is_selected` accepts have their checks looked up.
+pub fn candidates<'a, F: Fn(&Service) -> bool>(
     store: &'a Store,
     name: &str,
     origin: Option<Origin>,
     permissions: &'a dyn Authorizer,
-) -> impl Iterator<Item = Candidate<'a>> + use<'a> {
+    is_selected: F,
+) -> impl Iterator<Item = Candidate<'a>> + use<'a, F> {
     let endpoints = origin.map(|origin| store.endpoints(name, origin));
     let own = origin.is_none().then(|| store.services.of_name(&folded(name)));
-    let rows = own.into_iter().flatten().chain(endpoints.into_iter().flatten());
+    let rows = own.into_iter().flatten().chain(endpoints.into_iter().flatten()).filter(move |row| is_selected(row));
     let shows_all = shows_all_instances(permissions);
 
     // The failing checks have the same order, so only the next node with one is looked up.

@@ -121,8 +121,7 @@ fn matching<'a>(
     let origin = (wanted.connect || execution.connect).then_some(Origin::Mesh);
     let shows_all = shows_all_instances(permissions);
     // Only an instance that the query selects counts as hidden.
-    candidates(store, &wanted.service, origin, &AllowAll)
-        .filter(move |instance| wanted.selects(store, instance.service()))
+    candidates(store, &wanted.service, origin, &AllowAll, move |service| wanted.selects(store, service))
         .filter(move |instance| shows_all || may_read_instance(permissions, instance.service()))
 }
 

@@ -199,6 +199,15 @@ fn negative_answers_about_a_failed_service_visit_it_once() {
 }
 
 #[test]
+fn questions_about_other_tags_share_the_health_of_their_service() {
+    let mut listener = Listener::new(Settings::default());
+    let rows = Rows(web(500, |_| "check=critical"), Some(1));
+    listener.ask(&rows, "a.web.service.consul. A");
+    let Err(Outcome::Waits(question, _)) = listener.receive(&rows, "b.web.service.consul. A") else { panic!() };
+    assert!(question.scope_slot.unwrap().is_filled() && !question.slot.unwrap().is_filled());
+}
+
+#[test]
 fn an_alias_of_a_large_service_leaves_the_receiving_thread() {
     let mut listener = Listener::new(Settings::default());
     let rows = Rows(web(500, |n| if n == 499 { "" } else { "check=critical" }), Some(1));

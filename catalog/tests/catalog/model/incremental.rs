@@ -71,7 +71,9 @@ fn assert_indexes_equal_scans(store: &Store, may: &Except) {
     let health = |one: Candidate<'_>| (one.service().clone(), one.status());
     let instances = Vec::from_iter(query::instances(&store.seen_by(may), "web"));
     assert!(
-        query::candidates(store, "web", None, may).map(health).eq(instances.iter().map(Candidate::from).map(health))
+        query::candidates(store, "web", None, may, |_| true)
+            .map(health)
+            .eq(instances.iter().map(Candidate::from).map(health))
     );
 }
 
