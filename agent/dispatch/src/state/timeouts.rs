@@ -72,6 +72,9 @@ impl Failure {
 }
 
 impl Timeouts {
+    /// How often the timers are observed. The leader may have run for this long before a pause.
+    pub(crate) const INTERVAL: Duration = Duration::from_millis(250);
+
     pub(crate) fn is_empty(&self) -> bool {
         self.ttls.is_empty() && self.failures.is_empty()
     }
@@ -89,7 +92,7 @@ impl Timeouts {
         let gap = now.since(std::mem::replace(&mut self.observed, now));
         if gap > GAP_MAX || view.is_outdated(now) {
             let unconfirmed = if view.is_outdated(now) { view.age(now) } else { Duration::ZERO };
-            self.paused += gap.max(unconfirmed).min(now.since(self.resumed));
+            self.paused += gap.saturating_sub(Self::INTERVAL).max(unconfirmed).min(now.since(self.resumed));
             self.resumed = now;
         }
 

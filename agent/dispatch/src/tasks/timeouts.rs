@@ -3,11 +3,11 @@
 use crate::dispatch::shared::observe;
 use crate::forward::CALL_TIMEOUT;
 use crate::host::{Host, sleep, unless};
+use crate::state::Timeouts;
 use lictor_catalog::Command;
 use lictor_catalog::shared_node::{SharedNodeCommand, Timeout};
 use std::time::Duration;
 
-const INTERVAL: Duration = Duration::from_millis(250);
 /// How often a leader without timers looks for new ones. It is no pause for them, unlike a longer time.
 const IDLE_INTERVAL: Duration = Duration::from_millis(800);
 /// A follower is woken when it begins to lead.
@@ -29,7 +29,7 @@ pub async fn run<H: Host>(host: &H) {
             let interval = match (host.view().leading, host.state().timeouts().is_empty()) {
                 (false, _) => FOLLOWER_INTERVAL,
                 (true, true) => IDLE_INTERVAL,
-                (true, false) => INTERVAL,
+                (true, false) => Timeouts::INTERVAL,
             };
             host.pause(interval, leadership).await;
             continue;
@@ -47,7 +47,7 @@ pub async fn run<H: Host>(host: &H) {
 /// A slow write is no pause.
 async fn keep_observing<H: Host>(host: &H) {
     loop {
-        sleep(host, INTERVAL).await;
+        sleep(host, Timeouts::INTERVAL).await;
         drop(observe(host));
     }
 }
