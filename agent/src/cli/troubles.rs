@@ -78,8 +78,9 @@ fn first_line(output: &str) -> String {
 fn remedies(troubles: &[WireTrouble]) -> String {
     let mut seen = BTreeSet::new();
     let advised = troubles.iter().filter(|trouble| !trouble.remedy.is_empty() && seen.insert(&trouble.remedy));
-    let lines: Vec<_> =
-        advised.map(|trouble| table::printable(&format!("{}: {}", title(trouble), trouble.remedy))).collect();
+    let lines: Vec<_> = advised
+        .map(|trouble| table::printable(&format!("{}: {}", table::clip(title(trouble), CELL_MAX), trouble.remedy)))
+        .collect();
     if lines.is_empty() { String::new() } else { format!("\n{}\n", lines.join("\n")) }
 }
 

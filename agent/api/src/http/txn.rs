@@ -191,6 +191,10 @@ fn key_operation(op: b::KeyOperation, value_max: usize) -> Result<TxnOp, Operati
     let value = Bytes::from(value);
 
     let key = if matches!(verb.as_str(), "get-tree" | "delete-tree") { key } else { require_name(key, "key")? };
+    if matches!(verb.as_str(), "set" | "cas" | "lock") {
+        id_limit::key(&key).map_err(too_long)?;
+    }
+
     let parse_session = |text: &str| session::holder(text).map_err(ValidationError::from);
     Ok(match verb.as_str() {
         "get" => TxnOp::Look(TxnLook::Key(key)),

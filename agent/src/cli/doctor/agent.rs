@@ -1,8 +1,9 @@
 //! What the running agent reports about itself and its cluster.
 
-use super::report::{Finding, Report};
+use super::report::{Finding, Report, cause_lines};
 use crate::cli::client::{Client, ClientError, needs_tls_option};
 use crate::cli::nodes;
+use crate::cli::table::printable;
 use crate::cli::troubles::is_failed_agent;
 use lictor_api::http::wire::{ServiceHealth, WireTrouble, argument};
 use std::cell::LazyCell;
@@ -99,7 +100,7 @@ fn services_down(troubles: &[WireTrouble]) -> Vec<Finding> {
         let service = &troubles[0].service;
         let state = if troubles[0].health() == ServiceHealth::Down { "down" } else { "in maintenance" };
         let summary = troubles.iter().find(|trouble| trouble.condition == WireTrouble::SERVICE_DOWN);
-        let cause = summary.map_or_else(|| causes(&troubles), |summary| summary.output.clone());
+        let cause = summary.map_or_else(|| causes(&troubles), |summary| printable(&summary.output));
         let remedy = format!("Run `lictor doctor {}`.", argument(service));
         Finding::critical(WireTrouble::SERVICE_DOWN, &format!("{service} is {state}"), cause, remedy).of(service)
     };
@@ -110,7 +111,7 @@ fn causes(troubles: &[&WireTrouble]) -> String {
     let lines = troubles.iter().map(|WireTrouble { check, output, .. }| {
         format!("{check}: {}", if output.is_empty() { "no output" } else { output })
     });
-    Vec::from_iter(lines).join("\n")
+    cause_lines(lines)
 }
 
 fn of_service(state: &str, trouble: WireTrouble) -> Finding {

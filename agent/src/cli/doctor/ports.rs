@@ -1,6 +1,6 @@
 //! Finds the instances whose checks pass although nothing listens on the port that they have registered.
 
-use super::report::Finding;
+use super::report::{Finding, cause_lines};
 use lictor_client::rows::HealthEntry;
 use std::io::ErrorKind::ConnectionRefused;
 use std::net::{SocketAddr, TcpStream};
@@ -22,7 +22,7 @@ pub(super) fn closed<'a>(usable: impl Iterator<Item = &'a HealthEntry>, on_agent
         format!("{} on {} is in DNS, but {address} refuses connections", entry.service.id, entry.node.name)
     }));
     let remedy = "Register the address and port that the program listens on, and let a check connect to them.";
-    (!lines.is_empty()).then(|| Finding::warning("port-closed", "Registered port closed", lines.join("\n"), remedy))
+    (!lines.is_empty()).then(|| Finding::warning("port-closed", "Registered port closed", cause_lines(lines), remedy))
 }
 
 /// A registration does not say which protocol its port has. A timeout may be a firewall against this machine only.

@@ -14,6 +14,11 @@ use std::fmt::Write as _;
 const FINDINGS_MAX: usize = 10;
 const LINES_MAX: usize = 20;
 
+/// A cause with one line for each item, whatever its text contains.
+pub(super) fn cause_lines(items: impl IntoIterator<Item = String>) -> String {
+    Vec::from_iter(items.into_iter().map(|item| printable(&item))).join("\n")
+}
+
 /// One cause with its remedy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -84,7 +89,16 @@ impl Finding {
 
 impl From<WireTrouble> for Finding {
     fn from(WireTrouble { status, condition, check, node, service, output, remedy, local, .. }: WireTrouble) -> Self {
-        Self { status, name: condition, title: check, node, service, cause: output, remedy, is_local: local }
+        Self {
+            status,
+            name: condition,
+            title: check,
+            node,
+            service,
+            cause: printable(&output),
+            remedy,
+            is_local: local,
+        }
     }
 }
 

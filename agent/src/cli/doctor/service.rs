@@ -3,7 +3,7 @@
 use super::agent::of_callers;
 use super::dns::{self, Listener};
 use super::name::{Lookup, NameError};
-use super::report::{Finding, Report};
+use super::report::{Finding, Report, cause_lines};
 use super::resolution::resolve;
 use super::target::Location;
 use super::{datacenters, duplicates, ports, related};
@@ -138,7 +138,7 @@ fn examine_votes(client: &Client, name: &str, report: &mut Report) {
         return report.notes.extend(lines);
     }
     let remedy = "Their status may be outdated. `lictor check votes` shows what each monitor finds.";
-    report.add(Finding::warning("checks-undecided", "Checks without a verdict", lines.join("\n"), remedy));
+    report.add(Finding::warning("checks-undecided", "Checks without a verdict", cause_lines(lines), remedy));
 }
 
 /// Also returns the nodes of the instances.
@@ -218,7 +218,7 @@ fn examine_connections(client: &Client, name: &str, catalog: &Catalog, dns: &Lis
         }
         Ok(proxies) => {
             let lines = proxies.instances.iter().filter_map(|proxy| Some(describe(proxy, obstacle(proxy, false)?)));
-            let cause = Vec::from_iter(lines.take(LISTED_MAX)).join("\n");
+            let cause = cause_lines(lines.take(LISTED_MAX));
             let remedy = "Callers in the mesh cannot reach the service. Start or repair its proxies.";
             report.add(Finding::critical("proxies-failing", "No healthy proxy", cause, remedy));
         }
@@ -283,10 +283,9 @@ fn checks(Catalog { instances, is_filtered, .. }: &Catalog, only_passing: bool) 
     ];
 
     let finding = |(group, name, state, remedy): (Vec<(&HealthEntry, &Check)>, &str, &str, &'static str)| {
-        let lines: Vec<String> =
-            group.iter().take(LISTED_MAX).map(|(instance, check)| describe(instance, check)).collect();
+        let lines = group.iter().take(LISTED_MAX).map(|(instance, check)| describe(instance, check));
         let title = format!("{} of {} instances {state}", group.len(), instances.len());
-        new(name, &title, lines.join("\n"), remedy)
+        new(name, &title, cause_lines(lines), remedy)
     };
     groups.into_iter().filter(|(group, ..)| !group.is_empty()).map(finding).collect()
 }
@@ -303,7 +302,7 @@ fn invalid_addresses(catalog: &Catalog, only_passing: bool) -> Option<Finding> {
     let title =
         format!("{} of {} instances with an address that DNS cannot serve", invalid.len(), catalog.instances.len());
     let remedy = "Register only an IP address or a host name as the address, and the port separately.";
-    (!invalid.is_empty()).then(|| new("invalid-address", &title, Vec::from_iter(lines).join("\n"), remedy))
+    (!invalid.is_empty()).then(|| new("invalid-address", &title, cause_lines(lines), remedy))
 }
 
 fn describe(instance: &HealthEntry, check: &Check) -> String {

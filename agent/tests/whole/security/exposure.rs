@@ -77,6 +77,9 @@ async fn no_text_forges_a_line_of_a_list() {
         let shown = run(args);
         assert!(shown.contains("forged") && !shown.contains("\nforged"), "{args:?}: {shown:?}");
     }
+    run(&["services", "register", "-name=pay"]);
+    run(&["maint", "-enable", "-service=pay", &format!("-reason={TEXT}")]);
+    until("the reason in one line", async || run(&["doctor", "pay"]).contains("x forged").then_some(())).await;
     assert_eq!(lictor(Some(&agent), &["kv", "get", "-recurse"]).1, format!("{TEXT}:{TEXT}\n"));
 }
 
@@ -93,6 +96,7 @@ async fn long_ids_and_endless_files_are_refused() {
             ("catalog/register", json!({"Node": id, "Address": "192.0.2.1"})),
             ("catalog/register", json!({"Node": "n", "Address": "192.0.2.1", "Service": {"Service": "web", "ID": id}})),
             ("catalog/register", json!({"Node": "n", "Address": "192.0.2.1", "Check": {"Name": id}})),
+            ("config", json!({"Kind": "service-defaults", "Name": id})),
             ("txn", json!([{"Service": {"Verb": "set", "Node": "n", "Service": {"Service": id}}}])),
         ] {
             let (status, text) = cluster.put(&agent, &format!("/v1/{path}"), body.to_string()).await.unwrap();

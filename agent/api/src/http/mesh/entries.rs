@@ -36,6 +36,7 @@ pub(crate) fn write(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan,
         error => decode_error(&error),
     })?;
 
+    crate::http::id_limit::entry(entry.name())?;
     let cas = cas(call)?;
     prepare(&mut entry).and_then(|()| support::check(&entry)).map_err(invalid)?;
     Ok(Plan::Write(Command::Mesh(MeshCommand::Put { entry: Arc::new(entry), cas }), WriteAnswer::Boolean))
