@@ -56,7 +56,7 @@ impl<S: Source> Lookup<'_, S> {
         if let Some(slots) = slots {
             self.assign_slots(question, slots, &rows, is_large);
         }
-        question.is_large = is_large && !question.scope_slot.as_deref().is_some_and(Slot::is_filled);
+        question.is_large = is_large && question.scope_slot.as_ref().is_none_or(|slot| slot.is_down.get().is_none());
         if question.is_large {
             return waiting();
         }
@@ -74,7 +74,7 @@ impl<S: Source> Lookup<'_, S> {
                 rows = remote;
             }
             Some(Loaded::UnknownDatacenter) | None => {
-                question.is_large = is_large && !question.slot.as_deref().is_some_and(Slot::is_filled);
+                question.is_large = is_large && !question.slot.as_deref().is_some_and(Slot::has_answer);
             }
         }
         if question.is_large {
@@ -180,7 +180,7 @@ impl<S: Source> Lookup<'_, S> {
         let version = self.version(rows);
         question.slot =
             slots.get(SlotKey::Question(question.query.clone(), question.answers_max(settings)), version, is_large);
-        question.scope_slot = slots.get(SlotKey::Scope(key.scope.clone()), version, is_large);
+        question.scope_slot = slots.get(SlotKey::Scope(key.datacenter.clone(), key.scope.clone()), version, is_large);
     }
 
     fn is_down(&self, question: &Question, rows: &S::Held) -> bool {

@@ -31,8 +31,8 @@ struct Table {
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(crate) enum SlotKey {
-    /// For [`Slot::is_down`], which all questions about a service share.
-    Scope(Scope),
+    /// For [`Slot::is_down`], which all questions about a service in one datacenter share.
+    Scope(Option<String>, Scope),
     /// For an answer, with its maximum number of records.
     Question(Query, usize),
 }
@@ -80,7 +80,7 @@ impl Slots {
         match slots.get(&key) {
             Some(slot) if slot.rows.get().map_or(is_large, |rows| rows.is(version)) => return Some(Arc::clone(slot)),
             // Many tags must not keep out the usual questions.
-            None if slots.len() >= SLOTS_MAX => slots.clear(),
+            None if slots.len() >= SLOTS_MAX => slots.retain(|key, _| matches!(key, SlotKey::Scope(..))),
             _ => {}
         }
 
@@ -92,9 +92,9 @@ impl Slots {
 }
 
 impl Slot {
-    /// Whether it spares a visit of the instances.
-    pub(crate) fn is_filled(&self) -> bool {
-        self.is_down.get().is_some() || self.negative.get().is_some() || matches!(self.pool.get(), Some(Some(_)))
+    /// Whether an answer needs no visit of the instances.
+    pub(crate) fn has_answer(&self) -> bool {
+        self.negative.get().is_some() || matches!(self.pool.get(), Some(Some(_)))
     }
 
     /// Whether a question that has waited since `arrival`, and now has these rows, may use the slot.
@@ -102,8 +102,11 @@ impl Slot {
         if self.rows.set(rows).is_ok() {
             return true;
         }
-        // Rows that were loaded after its arrival are recent enough. Other rows must not add to the slot.
-        self.rows.get().is_some_and(|own| own.is(rows.version) || (own.loaded > arrival && self.is_filled()))
+
+        // Rows that were loaded after its arrival are recent enough. Other rows must not add to the slot, and a query that
+        // did not fail over may have to now.
+        let is_final = self.has_answer() || self.is_down.get() == Some(&true);
+        self.rows.get().is_some_and(|own| own.is(rows.version) || (own.loaded > arrival && is_final))
     }
 }
 

@@ -204,7 +204,7 @@ fn questions_about_other_tags_share_the_health_of_their_service() {
     let rows = Rows(web(500, |_| "check=critical"), Some(1));
     listener.ask(&rows, "a.web.service.consul. A");
     let Err(Outcome::Waits(question, _)) = listener.receive(&rows, "b.web.service.consul. A") else { panic!() };
-    assert!(question.scope_slot.unwrap().is_filled() && !question.slot.unwrap().is_filled());
+    assert!(question.scope_slot.unwrap().is_down.get() == Some(&true) && !question.slot.unwrap().has_answer());
 }
 
 #[test]

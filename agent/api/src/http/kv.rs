@@ -23,6 +23,7 @@ pub(crate) fn get(context: &Context<'_>, call: &Call, key: &str) -> Result<Plan,
 pub(crate) fn put(context: &Context<'_>, call: &Call, key: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let key = present(key)?;
+    super::id_limit::key(&key)?;
     exclusive(call, &["cas", "acquire", "release"])?;
     exclusive(call, &["cas", "sequence", "release"])?;
     let flags = number(call, "flags")?.unwrap_or_default();

@@ -163,10 +163,10 @@ fn write(client: &client::Client, batch: &[Entry]) -> Result<(), CommandError> {
         && let Some(failure) = errors.into_iter().next()
         && let Some(entry) = batch.get(failure.op_index)
     {
-        *body = failure.what;
+        *body = printable(&failure.what);
         return Err(context(entry)(error));
     }
-    let keys = format!("{} keys from {}", batch.len(), batch[0].key);
+    let keys = format!("{} keys from {}", batch.len(), printable(&batch[0].key));
     Err(CommandError::context(format!("Error! Failed writing data for {keys}"))(error))
 }
 

@@ -105,7 +105,9 @@ fn write(context: &Context<'_>, call: &Call, change: IntentionChange, answer: Wr
     {
         return Err(acl::denied(context.speaker, &right, Permission::ReadTersely(Resource::Intention)));
     }
-    if let IntentionChange::Put(intention) | IntentionChange::Create(intention) = &change {
+    if let IntentionChange::Put(intention) | IntentionChange::Create(intention) | IntentionChange::Update(intention) =
+        &change
+    {
         crate::http::id_limit::entry(&intention.source_name)?;
         crate::http::id_limit::entry(&intention.destination_name)?;
     }
