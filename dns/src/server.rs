@@ -273,7 +273,9 @@ impl<S: Source, F: CurrentSettings> Shared<S, F> {
         }
 
         let scope = key.scope.clone();
-        let (source, settings, mut moved) = (Arc::clone(&self.source), Arc::clone(settings), question.clone());
+        let source = Arc::clone(&self.source);
+        let settings = Arc::clone(settings);
+        let mut moved = question.clone();
         let resolving = async move {
             let mut reply = Vec::new();
             let lookup = Lookup { key: &key, settings: &settings, source: &*source };

@@ -1,5 +1,7 @@
-//! Every key of Consul's configuration, with its type, its effect in lictor and its default. Any other key is refused, and the
-//! nearest known one is suggested. `docs/reference/configuration.md` lists all of them.
+//! Every configuration key, Consul's and lictor's own, with its type, its effect and its default. Any other key is refused, and
+//! the nearest known one is suggested. `docs/reference/configuration.md` lists all of them.
+//!
+//! A key that a reload applies is in `LIVE`, and `agent/runtime/src/reload/` must apply it.
 
 use serde_json::{Map, Value};
 
@@ -26,7 +28,7 @@ pub(crate) enum Kind {
 /// The effect of a key in lictor, with its default as written in a file; empty if there is none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// Works as in Consul. The default is that of a client agent; a test holds it to `resolve`.
+    /// Has an effect. The default is that of a client agent; a test holds it to `resolve`.
     Works(&'static str),
     /// No effect yet, unlike in Consul: any value except the default is accepted with a warning.
     Unused(&'static str),

@@ -83,7 +83,8 @@ mod tests {
         let mut scopes = (0..1000).map(|number| Scope::Service(number.to_string()));
         let other = scopes.find(|scope| !std::ptr::eq(answers.queue(scope), answers.queue(&busy))).unwrap();
         let done = Arc::new(AtomicUsize::new(0));
-        let (caller, threads) = (std::thread::current().id(), answers.threads.available_permits());
+        let caller = std::thread::current().id();
+        let threads = answers.threads.available_permits();
         let answer = |scope| {
             let done = Arc::clone(&done);
             answers.run(scope, async move {

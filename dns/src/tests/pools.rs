@@ -231,7 +231,8 @@ fn a_miss_concerns_the_whole_service_at_every_size() {
 
 #[test]
 fn questions_that_wait_together_share_rows_that_are_newer_than_all_of_them() {
-    let (down, up) = (web(500, |_| "check=critical"), web(500, |n| if n == 0 { "" } else { "check=critical" }));
+    let down = web(500, |_| "check=critical");
+    let up = web(500, |n| if n == 0 { "" } else { "check=critical" });
     let mut listener = Listener::new(Settings::default());
     let rows = |store: &Arc<Store>, version| Rows(Arc::clone(store), Some(version));
     let text = "web.service.consul. A";

@@ -497,7 +497,9 @@ pub enum WanTopic {
 /// What a handler decides to do with a call.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Plan {
+    /// Sent as it is, without a check that this server is current.
     Answer(Reply),
+    /// A read with the request's consistency and blocking. `options::read` makes one from a `Query`.
     Read(Read),
     Write(Command, WriteAnswer),
     /// A write that its handler has permitted: what a login gives, or the first token.

@@ -1,4 +1,6 @@
 //! A request's type states its path and its response, for the agent that sends it and for the server that serves it.
+//!
+//! A server of the previous release lacks a new path, so its sender must handle [`RpcError::Unsupported`].
 
 use super::monitor::{self, MONITOR};
 use super::transport::RpcError;

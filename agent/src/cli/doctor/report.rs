@@ -163,7 +163,8 @@ impl Report {
             }
         }
         for (name, count) in counts.into_iter().filter(|(_, count)| *count > FINDINGS_MAX) {
-            let (name, others) = (printable(name), count - FINDINGS_MAX);
+            let name = printable(name);
+            let others = count - FINDINGS_MAX;
             let _ = writeln!(text, "Further findings of the kind {name}: {others}. -format=json lists them.");
         }
 

@@ -400,8 +400,8 @@ mod tests {
     #[test]
     fn only_the_first_trouble_of_a_subject_lists_all_that_it_affects() {
         let names = || (0..50).map(|number| format!("s{number}").into());
-        let (touches, asked_by) = (names().collect(), names().map(ServiceConsumer::Service).collect());
-        let (touches, asked_by) = (Arc::new(touches), Arc::new(asked_by));
+        let touches = Arc::new(names().collect());
+        let asked_by = Arc::new(names().map(ServiceConsumer::Service).collect());
         let check = |name: &str| Arc::new(Check { node: name.into(), service_name: name.into(), ..Check::default() });
         let trouble =
             |cause, touches, asked_by| Trouble { cause, status: Status::Critical, since_ms: None, touches, asked_by };
