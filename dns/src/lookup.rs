@@ -172,7 +172,10 @@ impl<S: Source> Lookup<'_, S> {
 
     fn assign_slots(&self, question: &mut Question, slots: &Slots, rows: &S::Held, is_large: bool) {
         let Self { key, settings, source } = *self;
-        if !key.visible(source, rows).has_instances(&key.scope, slot::INSTANCES_MIN) {
+        // A prepared query has no pool, and counting its instances would render its template again.
+        if (key.may_fail_over() && !is_large)
+            || !key.visible(source, rows).has_instances(&key.scope, slot::INSTANCES_MIN)
+        {
             return;
         }
 
