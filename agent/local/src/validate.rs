@@ -124,7 +124,7 @@ impl Local {
         self.replaced_among(expected.iter(), Self::is_embedded, spec, replacement)
     }
 
-    /// Those of a service's checks that its registration removes.
+    /// The checks, among these of a service, that its registration removes.
     pub(super) fn replaced_among<'a>(
         &self,
         checks: impl Iterator<Item = &'a Key>,

@@ -177,6 +177,7 @@ impl World {
             now: Instant(1),
             unix_ms: 0,
             speaker: &ANYONE,
+            properties: &[],
         }
     }
 }

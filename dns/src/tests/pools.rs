@@ -187,7 +187,7 @@ fn a_very_large_service_is_visited_once_for_each_version() {
 fn negative_answers_about_a_failed_service_visit_it_once() {
     let rows = Rows(web(500, |_| "check=critical connect=native"), Some(1));
     for transport in [Transport::Udp, Transport::Tcp] {
-        for name in ["web.service", "v2.web.service", "_web._tcp", "web.connect", "nearest.query"] {
+        for name in ["web.service", "v2.web.service", "_web._tcp.service", "web.connect", "nearest.query"] {
             for kind in ["A", "AAAA", "SRV"] {
                 let mut listener = Listener { transport, ..Listener::new(Settings::default()) };
                 let replies = [(); 3].map(|()| listener.ask(&rows, &format!("{name}.consul. {kind}")));

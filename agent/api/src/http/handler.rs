@@ -2,6 +2,7 @@
 
 use super::acl;
 use super::openapi::fields::{self, UnknownFieldError};
+use super::properties::Property;
 use super::route::Permission;
 use crate::acl::Caller;
 use crate::call::{Call, Plan, Reply};
@@ -28,6 +29,8 @@ pub struct Context<'a> {
     pub unix_ms: u64,
     /// The caller: its identity and permissions.
     pub speaker: &'a Caller,
+    /// The properties of the request's route; none where no route is served.
+    pub properties: &'static [Property],
 }
 
 impl<'a> Context<'a> {

@@ -10,6 +10,7 @@ const ID_MAX: usize = 2048;
 /// The same for a key. A request's head has room for it, also if all its bytes are escaped.
 const KEY_MAX: usize = 16 << 10;
 
+/// A name or an ID exceeds its limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the {subject} has {length} bytes, but the limit is {max}; use a shorter one")]
 pub struct LongId {

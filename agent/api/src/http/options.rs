@@ -122,7 +122,7 @@ pub(crate) fn consistency(context: &Context<'_>, call: &Call) -> Result<Consiste
                 && context.view.leader.is_none()
                 && context.view.caught_up
                 && age() < limits.in_outage()
-                && super::routes::has_property(&call.path, Property::ServerCache)
+                && context.properties.contains(&Property::ServerCache)
         }
     };
     Ok(match is_stale {

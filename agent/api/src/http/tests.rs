@@ -178,7 +178,15 @@ impl World {
     fn plan(&self, call: &Call) -> Plan {
         let now = Instant(5_000_000_000);
         plan(
-            &Context { view: &self.view, local: &self.local, facts: &self.facts, now, unix_ms: 0, speaker: &ANYONE },
+            &Context {
+                view: &self.view,
+                local: &self.local,
+                facts: &self.facts,
+                now,
+                unix_ms: 0,
+                speaker: &ANYONE,
+                properties: &[],
+            },
             call,
         )
     }
@@ -212,6 +220,7 @@ impl World {
                     now,
                     unix_ms: 1_795_656_033_000,
                     speaker: &ANYONE,
+                    properties: &[],
                 };
                 super::autopilot::report(&context, &call, report)
             }

@@ -13,7 +13,7 @@ const BYTES_PER_WORK: usize = 256;
 #[derive(Debug, Default)]
 pub(super) struct ReplayCost {
     work: usize,
-    /// That of a snapshot, when it was last estimated.
+    /// The work of a snapshot, when it was last estimated.
     snapshot_work: usize,
 }
 

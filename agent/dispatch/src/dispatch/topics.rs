@@ -37,6 +37,7 @@ pub(crate) async fn respond<H: Host>(
         now: host.now(),
         unix_ms: host.unix_ms(),
         speaker: caller,
+        properties: &[],
     };
     Attempt::Done(show(&context, request.call, &status))
 }

@@ -63,6 +63,7 @@ impl<'a> RequestContext<'a> {
             now: host.now(),
             unix_ms: host.unix_ms(),
             speaker: caller,
+            properties: self.route.properties,
         };
         (self.route.handler)(&context, self.call, &self.rest)
     }

@@ -75,7 +75,15 @@ impl Handle {
         let local = self.local.load_full();
         let now = clock::now();
         let unix_ms = clock::unix_ms();
-        read(&Context { view: &view, local: &local, facts: &self.facts, now, unix_ms, speaker: &ANYONE })
+        read(&Context {
+            view: &view,
+            local: &local,
+            facts: &self.facts,
+            now,
+            unix_ms,
+            speaker: &ANYONE,
+            properties: &[],
+        })
     }
 
     pub(crate) fn new(facts: Arc<Facts>, local: Arc<LocalView>) -> Self {

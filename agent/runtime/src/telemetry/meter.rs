@@ -596,8 +596,15 @@ mod tests {
         let view = View::default();
         let local = LocalView::default();
         let facts = crate::test_facts();
-        let context =
-            &Context { view: &view, local: &local, facts: &facts, now: Instant(0), unix_ms: 0, speaker: &ANYONE };
+        let context = &Context {
+            view: &view,
+            local: &local,
+            facts: &facts,
+            now: Instant(0),
+            unix_ms: 0,
+            speaker: &ANYONE,
+            properties: &[],
+        };
         let kv = ROUTES.iter().find(|route| route.pattern.template() == "/v1/kv/{key}").expect("a route");
         meter.served(kv, Duration::from_millis(2));
         meter.served(kv, Duration::from_millis(4));
@@ -634,8 +641,15 @@ mod tests {
         let view = View::default();
         let local = LocalView::default();
         let facts = crate::test_facts();
-        let context =
-            &Context { view: &view, local: &local, facts: &facts, now: Instant(0), unix_ms: 0, speaker: &ANYONE };
+        let context = &Context {
+            view: &view,
+            local: &local,
+            facts: &facts,
+            now: Instant(0),
+            unix_ms: 0,
+            speaker: &ANYONE,
+            properties: &[],
+        };
         let waiting = || {
             let gauges = meter.gauges(context);
             gauges.iter().find(|row| row.name == "rpc.queries_blocking").map(|row| row.value)

@@ -85,7 +85,7 @@ pub(crate) struct Client {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HiddenRows {
     None,
-    /// Those of a narrower denial.
+    /// The rows under a narrower denial.
     Some,
     /// The token lacks a rule for the resource, or the agent cannot tell at present.
     All,

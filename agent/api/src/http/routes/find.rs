@@ -86,7 +86,8 @@ pub fn plan(context: &Context<'_>, call: &Call) -> Plan {
             if call.body.len() > route.body.max(context.facts) {
                 return Plan::Answer(answer::too_large(call.body.len(), route.body, context.facts));
             }
-            (route.handler)(context, call, &rest).unwrap_or_else(Plan::Answer)
+            (route.handler)(&Context { properties: route.properties, ..*context }, call, &rest)
+                .unwrap_or_else(Plan::Answer)
         }
     }
 }

@@ -93,7 +93,7 @@ pub(super) struct Poll {
     pub(super) target: Target,
     pub(super) ballots: Vec<Ballot>,
     pub(super) needs_monitors: bool,
-    /// Its key in the queue of reviews.
+    /// The poll's key in the queue of reviews.
     pub(super) due: Option<Instant>,
     /// Until when a majority agreed on a status, or when the poll began.
     decided: Instant,

@@ -228,8 +228,15 @@ impl Machine for Dispatcher {
     async fn survey(&self, survey: Survey, call: &Call, view: &View) -> Reply {
         let local = self.handle.local.load_full();
         let facts = &*self.handle.facts;
-        let context =
-            Context { view, local: &local, facts, now: clock::now(), unix_ms: clock::unix_ms(), speaker: &ANYONE };
+        let context = Context {
+            view,
+            local: &local,
+            facts,
+            now: clock::now(),
+            unix_ms: clock::unix_ms(),
+            speaker: &ANYONE,
+            properties: &[],
+        };
 
         match survey {
             Survey::Metrics { prometheus } => {
