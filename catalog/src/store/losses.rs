@@ -45,7 +45,7 @@ impl Misses {
     }
 }
 
-/// The [outages](Store::outage) of large services, so that only a change of one causes a visit of its instances.
+/// The outages of large services, so that only a change of one causes a visit of its instances.
 #[derive(Debug, Default)]
 pub struct OutageCache(BTreeMap<Arc<str>, (Index, Option<Outage>)>);
 
