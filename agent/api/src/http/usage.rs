@@ -91,7 +91,8 @@ pub(crate) fn usage(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan,
     if is_global && wan::is_federated(context) {
         return Ok(wan::topic(WanTopic::Usage));
     }
-    if !context.view.leading && !call.params.has("stale") {
+    let is_current = context.view.leading && !context.view.is_outdated(context.now);
+    if !is_current && !call.params.has("stale") {
         return Ok(Plan::Leader);
     }
     let usage = BTreeMap::from([(context.facts.config.datacenter.as_str(), Usage::from(&context.view.store))]);
