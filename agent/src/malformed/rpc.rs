@@ -6,7 +6,8 @@ use lictor_api::call::{Call, Method, Params, Reply};
 use lictor_api::rpc::views::{Content, History, Registration, Request, Stamp, Update, ViewRequest};
 use lictor_api::rpc::{
     Answered, CertificateRequest, ENVELOPE_MAX, Forwarded, Hello, Malformed, RowsRequest, SettingsRequest, Signature,
-    Submission, Submitted, TokenResolution, VERSION, WatchedView, decode, decode_answered, decode_request, encode, wan,
+    Submission, Submitted, TokenResolution, VERSION, WatchedView, credentials, decode, decode_answered, decode_request,
+    encode, leader, wan,
 };
 use lictor_base::malformed::{Seeds, Verdict, assert_round_trip};
 use lictor_catalog::command::AclKey;
@@ -46,6 +47,10 @@ pub(super) fn message(bytes: &[u8]) -> Verdict {
         one::<SettingsRequest>(bytes),
         one::<TokenResolution>(bytes),
         one::<lictor_core::report::ReplicaReport>(bytes),
+        one::<credentials::AdmissionRequest>(bytes),
+        one::<credentials::KeysRequest>(bytes),
+        one::<leader::ContactsRequest>(bytes),
+        one::<leader::SuspectsRequest>(bytes),
         one::<wan::Greeting>(bytes),
         one::<wan::Request>(bytes),
         one::<(String, wan::PartRequest)>(bytes),

@@ -46,7 +46,7 @@ impl Credentials {
 
 /// The server in the greeting asks the leader to add it. It sends no token, since anyone can pose as a server in gossip
 /// that has no key.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AdmissionRequest {
     /// For each of its tokens, the digest of the secret and a proof that holds only for this server.
     tokens: Vec<([u8; 32], KeyProof)>,
@@ -84,7 +84,7 @@ fn challenge_of(server: &Member) -> Uuid {
 }
 
 /// An agent without gossip waits until the servers' gossip keys differ from its own.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeysRequest {
     /// Random, so that no earlier response can be played back.
     pub id: Uuid,

@@ -9,7 +9,7 @@ use uuid::Uuid;
 pub const CONTACTS_MAX: usize = 512 << 10;
 
 /// Asks which of these nodes have talked to the server lately.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContactsRequest(pub Vec<Uuid>);
 
 impl Request for ContactsRequest {
@@ -19,7 +19,7 @@ impl Request for ContactsRequest {
 }
 
 /// The leader's suspects, each with the length of its silence, for its successor.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SuspectsRequest(pub Vec<(Uuid, Duration)>);
 
 impl Request for SuspectsRequest {
