@@ -4,25 +4,17 @@
 //! and stay.
 
 use super::Entry;
+use super::batch::{self, BatchError, Operation, Verb};
 use crate::cli::client;
 use crate::cli::progress::Progress;
-use crate::cli::table::printable;
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
 use lictor_base::json::{BadField, Object, same};
 use lictor_base::nearest::nearest;
-use lictor_client::{ClientError, Request};
 use lictor_config::encoding::base64;
 use lictor_config::encoding::decode;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::path::Path;
-
-/// Maximum number of keys in one batch: the limit of a transaction on any agent.
-const BATCH_KEYS: usize = 64;
-/// Maximum number of characters of keys and values in one batch: half of an agent's default limit. A larger value is
-/// written alone, by a request that has its own limit.
-const BATCH_BYTES: usize = 256 << 10;
 
 pub(crate) fn arguments(command: Command) -> Command {
     client::server_options(
@@ -49,16 +41,19 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     })?;
 
     let client = environment.client(matches)?;
-    let progress = Progress::of("importing", entries.iter().map(size).sum::<usize>() as u64);
+    let operations =
+        entries.iter().map(|Entry { key, flags, value }| Operation { verb: Verb::Set, key, flags: *flags, value });
+    let operations = Vec::from_iter(operations);
+    let progress = Progress::of("importing", operations.iter().map(Operation::size).sum::<usize>() as u64);
     let mut stdout = Vec::new();
     let mut failed = None;
-    for batch in batches(&entries) {
-        if let Err(failure) = write(&client, batch) {
-            failed = Some(failure);
+    for batch in batch::batches(&operations) {
+        if let Err(BatchError { subject, cause }) = batch::write(&client, batch) {
+            failed = Some(CommandError::context(format!("Error! Failed writing data for {subject}"))(cause));
             break;
         }
-        progress.inc(batch.iter().map(size).sum::<usize>() as u64);
-        stdout.extend(super::key_lines("Imported: ", batch.iter().map(|entry| &*entry.key)));
+        progress.inc(batch.iter().map(Operation::size).sum::<usize>() as u64);
+        stdout.extend(super::key_lines("Imported: ", batch.iter().map(|operation| operation.key)));
     }
     progress.finish();
 
@@ -123,78 +118,11 @@ fn entry(row: &Value) -> Result<Entry, EntryError> {
     if entry.key.is_empty() { Err(EntryError::NoKey) } else { Ok(entry) }
 }
 
-fn size(entry: &Entry) -> usize {
-    entry.key.len() + entry.value.len()
-}
-
-/// The entries in order, in batches as large as the limits allow.
-fn batches(mut entries: &[Entry]) -> impl Iterator<Item = &[Entry]> {
-    std::iter::from_fn(move || {
-        let mut bytes = 0;
-        let fits = entries.iter().take(BATCH_KEYS).take_while(|entry| {
-            bytes += size(entry);
-            bytes <= BATCH_BYTES
-        });
-        let count = fits.count().max(1).min(entries.len());
-        let (batch, rest) = entries.split_at(count);
-        entries = rest;
-        (!batch.is_empty()).then_some(batch)
-    })
-}
-
-fn write(client: &client::Client, batch: &[Entry]) -> Result<(), CommandError> {
-    let context =
-        |entry: &Entry| CommandError::context(format!("Error! Failed writing data for key {}", printable(&entry.key)));
-    // A large value does not fit into a transaction, whereas a path cannot hold every key.
-    if let [entry] = batch
-        && !entry.key.contains(char::is_control)
-    {
-        let value = base64(&entry.value).unwrap_or_default();
-        let request = Request::put("/v1/kv/").key(&entry.key).query("flags", entry.flags).body(value);
-        return client.send_ok(request).map(drop).map_err(context(entry));
-    }
-
-    let operation = |Entry { key, flags, value }: &Entry| json!({"KV": {"Verb": "set", "Key": key, "Flags": flags, "Value": value}});
-    let body = Value::from_iter(batch.iter().map(operation));
-    let Err(mut error) = client.send_ok(Request::put("/v1/txn").json(&body)) else { return Ok(()) };
-
-    if let ClientError::Status { body, .. } = &mut error
-        && let Ok(Rollback { errors }) = serde_json::from_str(body)
-        && let Some(failure) = errors.into_iter().next()
-        && let Some(entry) = batch.get(failure.op_index)
-    {
-        *body = printable(&failure.what);
-        return Err(context(entry)(error));
-    }
-    let keys = format!("{} keys from {}", batch.len(), printable(&batch[0].key));
-    Err(CommandError::context(format!("Error! Failed writing data for {keys}"))(error))
-}
-
-/// The response to a transaction that has failed.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Rollback {
-    errors: Vec<OperationFailure>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct OperationFailure {
-    op_index: usize,
-    what: String,
-}
-
 /// Data from files and pipes: see [`crate::malformed`].
 #[cfg(feature = "malformed")]
 pub(crate) fn data(bytes: &[u8]) -> lictor_base::malformed::Verdict {
     use lictor_base::malformed::assert_round_trip;
     let accepted = entries(bytes, "").map_err(|failure| failure.to_string())?;
-    let mut left = &accepted[..];
-    for batch in batches(&accepted) {
-        assert!(batch.len() == 1 || batch.len() <= BATCH_KEYS && batch.iter().map(size).sum::<usize>() <= BATCH_BYTES);
-        left = &left[batch.len()..];
-    }
-    assert!(left.is_empty(), "every key is in a batch");
     assert_round_trip(
         &accepted,
         |entries| super::export::to_json(entries).stdout,
@@ -236,15 +164,5 @@ mod tests {
         check(r#"[{"key":"a","valeu":"MQ=="}]"#, "", slip);
         check(r#"[{"key":"a","value":"?"}]"#, "x", "Error base 64 decoding value for key x/a: ");
         check(r#"[{"key":"a","flags":-1}]"#, "", "Cannot unmarshal data: entry 1: flags: -1 is out of range");
-    }
-
-    #[test]
-    fn a_batch_is_bounded_by_keys_and_by_bytes() {
-        let entry = |length| Entry { key: "k".to_owned(), flags: 0, value: "A".repeat(length) };
-        let sizes = |entries: &[Entry]| batches(entries).map(<[_]>::len).collect::<Vec<_>>();
-        assert_eq!(sizes(&[]), [0; 0]);
-        assert_eq!(sizes(&vec![entry(4); 130]), [64, 64, 2]);
-        assert_eq!(sizes(&[entry(4), entry(BATCH_BYTES), entry(4), entry(4)]), [1, 1, 2]);
-        assert_eq!(sizes(&vec![entry(BATCH_BYTES / 2 - 1); 5]), [2, 2, 1]);
     }
 }

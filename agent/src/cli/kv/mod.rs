@@ -1,5 +1,6 @@
 //! `kv`: keys and their values.
 
+pub(crate) mod batch;
 pub(crate) mod delete;
 pub(crate) mod export;
 pub(crate) mod get;

@@ -1,0 +1,143 @@
+//! Writes keys in batches, each completely or not at all.
+
+use crate::cli::client::Client;
+use crate::cli::table::printable;
+use lictor_client::{ClientError, Request};
+use lictor_config::encoding::base64;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+/// Maximum number of keys in one batch: the limit of a transaction on any agent.
+pub(crate) const BATCH_KEYS: usize = 64;
+/// Maximum bytes of keys and values in one batch: half of an agent's default limit. A larger value is written alone, by
+/// a request that has its own limit.
+pub(crate) const BATCH_BYTES: usize = 256 << 10;
+
+/// What happens to a key. An index is the `ModifyIndex` that it must have, or 0 if it must not exist.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verb {
+    Set,
+    Cas(u64),
+    DeleteCas(u64),
+}
+
+/// The write of one key.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Operation<'a> {
+    pub(crate) verb: Verb,
+    pub(crate) key: &'a str,
+    pub(crate) flags: u64,
+    /// In base64.
+    pub(crate) value: &'a str,
+}
+
+impl Operation<'_> {
+    pub(crate) fn size(&self) -> usize {
+        self.key.len() + decoded_len(self.value)
+    }
+
+    fn to_json(self) -> Value {
+        let (verb, index) = match self.verb {
+            Verb::Set => ("set", 0),
+            Verb::Cas(index) => ("cas", index),
+            Verb::DeleteCas(index) => ("delete-cas", index),
+        };
+        json!({"KV": {"Verb": verb, "Key": self.key, "Flags": self.flags, "Value": self.value, "Index": index}})
+    }
+}
+
+/// The number of bytes that a text in base64 stands for.
+pub(crate) fn decoded_len(value: &str) -> usize {
+    value.trim_end_matches('=').len() * 3 / 4
+}
+
+/// The operations in order, in batches as large as the limits allow.
+pub(crate) fn batches<'a, 'o>(mut operations: &'a [Operation<'o>]) -> impl Iterator<Item = &'a [Operation<'o>]> {
+    std::iter::from_fn(move || {
+        let mut bytes = 0;
+        let fits = operations.iter().take(BATCH_KEYS).take_while(|operation| {
+            bytes += operation.size();
+            bytes <= BATCH_BYTES
+        });
+        let count = fits.count().max(1).min(operations.len());
+        let (batch, rest) = operations.split_at(count);
+        operations = rest;
+        (!batch.is_empty()).then_some(batch)
+    })
+}
+
+/// Why a batch has failed.
+#[derive(Debug)]
+pub(crate) struct BatchError {
+    /// The key that was refused, or else a description of the batch.
+    pub(crate) subject: String,
+    pub(crate) cause: ClientError,
+}
+
+pub(crate) fn write(client: &Client, batch: &[Operation<'_>]) -> Result<(), BatchError> {
+    let of_key =
+        |operation: &Operation<'_>, cause| BatchError { subject: format!("key {}", printable(operation.key)), cause };
+    // A large value does not fit into a transaction, whereas a path cannot hold every key.
+    if let [operation] = batch
+        && (operation.verb == Verb::Set || operation.size() > BATCH_BYTES)
+        && !operation.key.contains(char::is_control)
+    {
+        return write_alone(client, operation).map_err(|cause| of_key(operation, cause));
+    }
+
+    let body = Value::from_iter(batch.iter().map(|operation| operation.to_json()));
+    let Err(mut cause) = client.send_ok(Request::put("/v1/txn").json(&body)) else { return Ok(()) };
+
+    if let ClientError::Status { body, .. } = &mut cause
+        && let Ok(Rollback { errors }) = serde_json::from_str(body)
+        && let Some(failure) = errors.into_iter().next()
+        && let Some(operation) = batch.get(failure.op_index)
+    {
+        *body = printable(&failure.what);
+        return Err(of_key(operation, cause));
+    }
+    Err(BatchError { subject: format!("{} keys from {}", batch.len(), printable(batch[0].key)), cause })
+}
+
+fn write_alone(client: &Client, operation: &Operation<'_>) -> Result<(), ClientError> {
+    let value = base64(operation.value).unwrap_or_default();
+    let request = Request::put("/v1/kv/").key(operation.key).query("flags", operation.flags).body(value);
+    let Verb::Cas(index) = operation.verb else { return client.send_ok(request).map(drop) };
+    if client.send_ok(request.query("cas", index))?.json()? {
+        return Ok(());
+    }
+    Err(ClientError::Status { status: 409, body: "its index is stale".to_owned(), missing_rule: None })
+}
+
+/// The response to a transaction that has failed.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Rollback {
+    errors: Vec<OperationFailure>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct OperationFailure {
+    op_index: usize,
+    what: String,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_batch_is_bounded_by_keys_and_by_bytes() {
+        let sizes = |lengths: &[usize]| {
+            let values = Vec::from_iter(lengths.iter().map(|length| "A".repeat((length * 4).div_ceil(3))));
+            let operations =
+                Vec::from_iter(values.iter().map(|value| Operation { verb: Verb::Set, key: "k", flags: 0, value }));
+            batches(&operations).map(<[_]>::len).collect::<Vec<_>>()
+        };
+        assert_eq!(sizes(&[]), [0; 0]);
+        assert_eq!(sizes(&[3; 130]), [64, 64, 2]);
+        assert_eq!(sizes(&[3, BATCH_BYTES, 3, 3]), [1, 1, 2]);
+        assert_eq!(sizes(&[BATCH_BYTES / 2 - 1; 5]), [2, 2, 1]);
+    }
+}
