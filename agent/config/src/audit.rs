@@ -1,4 +1,4 @@
-//! `audit`: the files in which each request is logged.
+//! `audit`: which requests are logged, and in which files.
 
 use super::error::ConfigError;
 use super::file::labelled;
@@ -9,6 +9,17 @@ use serde_json::{Map, Value};
 use std::path::PathBuf;
 use std::time::Duration;
 
+/// What the audit log records.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum AuditConfig {
+    #[default]
+    Disabled,
+    /// Changes and denials, in the data directory.
+    Changes,
+    /// Every request, in each of these files.
+    Requests(Vec<AuditFile>),
+}
+
 /// A file of the audit log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuditFile {
@@ -16,10 +27,9 @@ pub struct AuditFile {
     pub rotation: Rotation,
 }
 
-/// The configured files; empty if the audit log is disabled.
-pub(super) fn read(settings: &Settings<'_>) -> Result<Vec<AuditFile>, ConfigError> {
+pub(super) fn read(settings: &Settings<'_>) -> Result<AuditConfig, ConfigError> {
     if !settings.on("audit.enabled") {
-        return Ok(Vec::new());
+        return Ok(AuditConfig::Disabled);
     }
     let mut files = Vec::new();
     for path in ["audit.sink", "audit.sinks"] {
@@ -34,7 +44,7 @@ pub(super) fn read(settings: &Settings<'_>) -> Result<Vec<AuditFile>, ConfigErro
             }
         }
     }
-    Ok(files)
+    Ok(if files.is_empty() { AuditConfig::Changes } else { AuditConfig::Requests(files) })
 }
 
 /// What a block may have; `delivery_guarantee` has only one value in Consul.

@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 
 /// The kind of a definition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum DefinitionKind {
+pub enum DefinitionKind {
     Service,
     Check,
 }
@@ -23,6 +23,15 @@ impl DefinitionKind {
             Self::Service => "service",
             Self::Check => "check",
         }
+    }
+
+    /// A definition as files have it, in the form of a request's body. `origin` names it in errors.
+    ///
+    /// # Errors
+    /// Its first unknown or repeated key.
+    pub fn request_body(self, origin: &str, fields: &Map<String, Value>) -> Result<Map<String, Value>, ConfigError> {
+        let error = key_errors(self, origin, self.word(), fields).into_iter().next();
+        error.map_or_else(|| Ok(to_request_body(self, fields)), Err)
     }
 
     /// The kind of the definitions under `service` and `services`, `check` and `checks`.

@@ -49,10 +49,11 @@ pub mod vault;
 mod wan;
 
 pub use address::{Flag, Host, HttpAddr, Interface};
-pub use audit::AuditFile;
+pub use audit::{AuditConfig, AuditFile};
 pub use auto_config::{Authorization, AutoConfig, Introduction};
 #[doc(hidden)]
 pub use cluster_listeners::ClusterListeners;
+pub use definition::DefinitionKind;
 pub use dns::{DnsConfig, Soa};
 pub use error::ConfigError;
 pub use file::{BOOTSTRAP_ONCE, Format};
@@ -97,8 +98,9 @@ const DEV: &str = r#"
 "#;
 const DEV_SOURCE: &str = "-dev";
 /// The settings that servers may give to an agent, and what they are called in messages.
-const GIVEN: [&str; 9] = [
+const GIVEN: [&str; 10] = [
     "acl",
+    "audit",
     "auto_encrypt",
     "disable_gossip",
     "encrypt",
@@ -196,6 +198,10 @@ fn merge(
     if let Some(given) = &args.given {
         let read = file::parse(GIVEN_SOURCE, given, Format::Json, warnings).and_then(|mut map| {
             map.retain(|key, _| GIVEN.contains(&key.as_str()));
+            // Servers choose no paths on this machine.
+            if let Some(Value::Object(audit)) = map.get_mut("audit") {
+                audit.retain(|key, _| key == "enabled");
+            }
             Raw::read(GIVEN_SOURCE, &map)
         });
         raw.merge(faults.collect(read).unwrap_or_default());
@@ -218,8 +224,8 @@ fn merge(
     if !faults.is_empty() {
         // The other files may have mistakes that are found later only.
         let settings = Settings(&raw);
-        settings.definitions(definition::DefinitionKind::Service, &mut faults);
-        settings.definitions(definition::DefinitionKind::Check, &mut faults);
+        settings.definitions(DefinitionKind::Service, &mut faults);
+        settings.definitions(DefinitionKind::Check, &mut faults);
     }
     faults.into_result(raw)
 }
@@ -236,7 +242,7 @@ pub fn services(path: &PathBuf, warnings: &mut Vec<String>) -> Result<Vec<(Strin
     }
     let mut faults = faults.into_result(Errors::default()).map_err(ConfigError::with_position)?;
     let settings = Settings(&raw);
-    let found = settings.definitions(definition::DefinitionKind::Service, &mut faults);
+    let found = settings.definitions(DefinitionKind::Service, &mut faults);
     faults
         .into_result(found.into_iter().map(|one| (one.file, raw::parse_definition(one.text).0)).collect())
         .map_err(ConfigError::with_position)

@@ -1,7 +1,7 @@
 //! The resolved configuration: complete, typed and checked.
 
 use super::address::HttpAddr;
-use super::audit::AuditFile;
+use super::audit::AuditConfig;
 use super::auto_config::AutoConfig;
 use super::dns::DnsConfig;
 use super::entries::MeshBootstrap;
@@ -86,7 +86,7 @@ pub struct Resolved {
 
     pub acl: AclConfig,
     pub tls: TlsConfig,
-    pub audit: Vec<AuditFile>,
+    pub audit: AuditConfig,
     pub auto_config: AutoConfig,
     pub log: LogConfig,
     pub pid_file: Option<PathBuf>,

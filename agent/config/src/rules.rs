@@ -206,7 +206,7 @@ pub(crate) fn ineffective(settings: &Settings<'_>, resolved: &Resolved) -> Vec<S
     let mut ineffective: Vec<String> =
         ignored.map(|key| format!("{key} is ignored: it applies only to {other_role}")).collect();
 
-    if settings.on("audit.enabled") && resolved.audit.is_empty() {
+    if resolved.audit == super::AuditConfig::Changes && resolved.data_dir.is_none() {
         ineffective.push("audit.enabled: there is no audit log without a file: add a sink with a path".to_owned());
     }
 

@@ -142,9 +142,9 @@ const TABLE: &[Row] = rows! {
     "advertise_reconnect_timeout" Duration Unused("0s") "How long other members retain this agent after it fails.";
     "ae_interval" Duration Irrelevant("1m") "Anti-entropy interval.";
     "alt_domain" Text Works("") "A second domain for DNS.";
-    "audit.enabled" Boolean Works("false") "[Audit log](../security.md#audit-log): one line per request.";
+    "audit.enabled" Boolean Works("false") "[Audit log](../security.md#audit-log) of changes and denials, in the data directory.";
     "audit.rpc_enabled" Boolean Unused("false") "Audit log of RPC (Consul Enterprise).";
-    "audit.sink" Anything Works("") "Audit log files, one named block each.";
+    "audit.sink" Anything Works("") "Files that log every request instead, one named block each.";
     "audit.sinks" Anything Works("") "As `audit.sink`.";
     "auto_config.authorization.enabled" Boolean Works("false") "Servers configure client agents.";
     "auto_config.authorization.static.allow_reuse" Boolean Irrelevant("false") "Allows reuse of an intro token; lictor always does, except for invitations.";

@@ -7,6 +7,7 @@
 pub mod acl;
 pub mod agent;
 pub mod answer;
+pub mod audit;
 pub mod autopilot;
 #[doc(hidden)]
 pub mod bridge;

@@ -5,6 +5,8 @@
 pub enum Property {
     /// The method is not GET, but changes nothing: the body is only input.
     OnlyReads,
+    /// A heartbeat, a renewal, a report or a test, which the audit log of changes leaves out.
+    Routine,
     /// A write may be applied twice, so it is sent again if its response is lost.
     Repeatable,
     /// The ID in the path may be unprintable: a body can register any ID, so its removal must accept any too.

@@ -25,7 +25,7 @@ mod responses;
 mod ui;
 mod upgrade;
 
-pub use find::{Found, body, find, has_property, plan};
+pub use find::{Found, body, find, has_property, lookup, plan};
 
 use super::openapi::document::document;
 use super::openapi::one;

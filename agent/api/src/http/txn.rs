@@ -21,7 +21,7 @@ use serde_json::Value;
 use uuid::Uuid;
 
 /// Maximum number of operations in a transaction, as in Consul.
-const OPS_MAX: usize = 128;
+pub(super) const OPS_MAX: usize = 128;
 
 /// Why an operation could not be read.
 enum OperationError {

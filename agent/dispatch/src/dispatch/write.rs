@@ -11,7 +11,7 @@ use crate::wan;
 use lictor_api::acl::{self, Caller};
 use lictor_api::call::{AgentAction, Call, Reply, WriteAnswer};
 use lictor_api::http::wire::CheckEndpoint;
-use lictor_api::http::{self, answer, keyring};
+use lictor_api::http::{self, answer, audit, keyring};
 use lictor_catalog::mesh::IntentionChange;
 use lictor_catalog::{Command, MeshCommand, Node, Outcome, TxnOp, TxnPut};
 use lictor_config::facts::Facts;
@@ -109,11 +109,13 @@ pub(super) async fn write<H: Host>(
     // A config entry is needed again after the write, to warn about fields that are not supported.
     let entry =
         if let Command::Mesh(MeshCommand::Put { entry, .. }) = &command { Some(Arc::clone(entry)) } else { None };
+    let deleted = audit::deleted_name(&command, &host.view().store);
     let leadership = host.leadership();
     // Boxed, so that it does not make every waiting query larger.
     let error = match Box::pin(execute(host, command, caller, grant, Some(request.call), request.deadline)).await {
         Ok(outcome) => {
             let reply = write_response(host, &outcome, response_kind, pretty);
+            let reply = audit::with_deleted_name(reply, deleted.as_deref());
             return Attempt::Done(match follow_up {
                 Some(follow_up) if *outcome == Outcome::Done => Box::pin(follow_up.finish(host, reply, pretty)).await,
                 _ => http::mesh::support::with_warnings(entry.as_deref(), reply),

@@ -25,7 +25,7 @@ use lictor_catalog::Authorizer as _;
 use lictor_catalog::acl::{Access, Resource};
 use lictor_catalog::enrolment::{Invitee, MachineTokens};
 use lictor_catalog::model::{Authority, Condition, ConditionKind, NodeName, Secret, Token};
-use lictor_config::{Authorization, DownPolicy};
+use lictor_config::{AuditConfig, Authorization, DownPolicy};
 use lictor_core::unserved::Unserved;
 use lictor_gossip::{Key, MemberStatus};
 use serde_json::json;
@@ -198,6 +198,9 @@ pub async fn settings_for<H: Host>(
     }
     if let Some(token) = tokens.service() {
         settings["acl"]["tokens"]["config_file_service_registration"] = token.reveal().into();
+    }
+    if config.audit != AuditConfig::Disabled {
+        settings["audit"] = json!({"enabled": true});
     }
     if let Some(name) = name {
         settings["node_name"] = name.as_str().into();

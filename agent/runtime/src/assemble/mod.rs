@@ -34,6 +34,7 @@ use crate::storage::wan_peers;
 use crate::storage::writer::LocalWriter;
 use crate::telemetry::audit::Audit;
 use crate::telemetry::log::LogHandle;
+use crate::telemetry::meter::Metric;
 use lictor_api::acl::Issuers;
 use lictor_api::ca::vault::Vault;
 use lictor_api::hub::Thresholds;
@@ -84,6 +85,8 @@ pub(crate) async fn start(config: &Resolved, log: LogHandle) -> Result<RunningAg
     let _ = handle.meter.tls.set(Arc::clone(&tls));
     let hub = Hub::start(config.datacenter.clone(), Arc::clone(&handle)).map_err(StartError::Thread)?;
     let (reload_sender, reloads) = mpsc::channel(RELOADS_MAX);
+    let metered = Arc::clone(&handle);
+    let audit = Audit::create(config, move |count| metered.meter.count_each(Metric::AuditLost, count as u64))?;
     let dispatcher = Arc::new(Dispatcher::new(DispatcherParts {
         state: request_state(config),
         handle: Arc::clone(&handle),
@@ -93,7 +96,7 @@ pub(crate) async fn start(config: &Resolved, log: LogHandle) -> Result<RunningAg
         rng: rng.split(),
         reloads: reload_sender,
         tokens: identity.tokens,
-        audit: Audit::create(&config.audit)?,
+        audit,
     }));
     dispatcher.state.set_denied_services(agent.denied_services());
     let reloadable = Reloadable::new(&dispatcher, config, log.set_level, Arc::clone(&tls))?;
@@ -191,6 +194,7 @@ impl RunningAgent {
         });
         // A stalled disk must not prevent the stop.
         let _ = tokio::time::timeout(STOP_TIMEOUT, joined).await;
+        tokio::task::block_in_place(|| dispatcher.audit.iter().for_each(Audit::flush));
         code
     }
 }

@@ -1,19 +1,23 @@
-//! The audit log: a line of JSON for each request of a client, with who made it and how it ended. It holds no secret: tokens
-//! are named by their accessors, and parameters and bodies are left out.
+//! The audit log: a line of JSON for a client's request, with who made it, what it was about and how it ended. It holds no
+//! secret: tokens are named by their accessors, and values are left out.
 
+use super::change_log::{ChangeLog, LossError, Series};
 use super::log_file::LogFile;
 use crate::console::format;
 use crate::os::clock;
 use crate::os::throttle::throttled;
-use lictor_api::acl::{Caller, Principal, TokenError};
+use lictor_api::acl::{Caller, Principal};
 use lictor_api::call::{Call, Method, Reply};
 use lictor_api::http::acl::MISSING_RULE;
+use lictor_api::http::audit::Subjects;
+use lictor_api::http::routes;
 use lictor_api::http::wire::rfc3339;
 use lictor_base::escape;
 use lictor_base::sync::lock;
 use lictor_catalog::query::HIDDEN;
-use lictor_config::AuditFile;
+use lictor_config::{AuditConfig, AuditFile, Resolved};
 use serde::Serialize;
+use std::fmt::{self, Display};
 use std::io;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -21,43 +25,81 @@ use std::sync::{Arc, Mutex};
 
 /// Consul's first API for ACLs named a token by its secret. Old clients still send these paths.
 const SECRET_PATHS: [&str; 3] = ["/v1/acl/clone/", "/v1/acl/destroy/", "/v1/acl/info/"];
+/// Where the log of changes is, in the data directory.
+const DIRECTORY: &str = "audit";
 
-/// A file of the audit log cannot be written. An agent does not start without it.
+/// Why an agent does not start with its audit log.
 #[derive(Debug, thiserror::Error)]
-#[error("audit.sink: {} cannot be written: {cause}", path.display())]
-pub(crate) struct AuditError {
-    path: PathBuf,
-    cause: io::Error,
+pub(crate) enum AuditError {
+    #[error("audit.sink: {} cannot be written: {cause}", path.display())]
+    Sink { path: PathBuf, cause: io::Error },
+    #[error("the thread of the audit log cannot start: {0}")]
+    Thread(io::Error),
+}
+
+enum Sink {
+    /// Every request, before its response.
+    Requests(Vec<Mutex<LogFile>>),
+    Changes(ChangeLog),
 }
 
 /// The files of the audit log.
-#[derive(Debug)]
-pub(crate) struct Audit(Vec<Mutex<LogFile>>);
+pub(crate) struct Audit {
+    sink: Sink,
+    count_lost: Arc<dyn Fn(usize) + Send + Sync>,
+}
 
-/// The line of one request. It is written when the value is dropped: also if the client has gone before the response.
-#[derive(Serialize)]
-pub(crate) struct Line<'a> {
-    #[serde(skip)]
-    audit: &'a Audit,
+impl fmt::Debug for Audit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Audit").finish_non_exhaustive()
+    }
+}
+
+/// The line of one request.
+#[derive(Default, Serialize)]
+pub(crate) struct Line {
     time: String,
     /// The accessor of the client's token, or another word for the client.
     client: String,
     method: &'static str,
     path: String,
+    /// `None` unless the request is meant to change something.
+    #[serde(flatten)]
+    subjects: Option<Subjects>,
     /// The client's address; `None` for a unix socket.
     from: Option<IpAddr>,
     /// `None` if the client has gone before.
-    pub status: Option<u16>,
+    status: Option<u16>,
     allowed: Option<bool>,
     /// The client is logging in, or its token is invalid or unread. Any failure is then a denial: Consul's status for
     /// some of these is 500.
     #[serde(skip)]
     unauthenticated: bool,
+    /// The client has a token, or needs none.
+    #[serde(skip)]
+    is_identified: bool,
+    /// The response shows that nothing has changed.
+    #[serde(skip)]
+    has_no_effect: bool,
 }
 
-impl Line<'_> {
+impl Line {
+    fn new(client: &str, call: &Call, subjects: Option<Subjects>) -> Self {
+        Self {
+            time: rfc3339(clock::unix_ms()),
+            client: client.to_owned(),
+            method: call.method.as_str(),
+            path: format::truncated(without_secret(&call.path)),
+            subjects,
+            from: call.source,
+            unauthenticated: true,
+            ..Self::default()
+        }
+    }
+
     pub(crate) fn identify(&mut self, client: &Caller) {
         self.unauthenticated = self.path == "/v1/acl/login";
+        self.is_identified = client.who != Principal::Anonymous;
         self.client = match &client.who {
             Principal::Anyone => "anyone".to_owned(),
             Principal::Anonymous => "anonymous".to_owned(),
@@ -70,55 +112,103 @@ impl Line<'_> {
     pub(crate) fn record(&mut self, reply: &Reply) {
         self.status = Some(reply.status);
         self.allowed = reply.header(MISSING_RULE).map(|_| false);
+        // After a status of 500 or more, the outcome may be unknown.
+        self.has_no_effect = (300..500).contains(&reply.status) || reply.body.trim_ascii() == b"false";
+        self.subjects.iter_mut().for_each(|subjects| subjects.complete(reply));
     }
-}
 
-impl Drop for Line<'_> {
-    fn drop(&mut self) {
-        let denied = |status| matches!(status, 401 | 403) || (self.unauthenticated && status >= 400);
-        self.allowed = self.allowed.or_else(|| self.status.map(|status| !denied(status)));
-        let text = serde_json::to_string(&*self).expect("a value with text for keys, in memory");
-        let text = escape::line(&text) + "\n";
-        for file in &self.audit.0 {
-            if let Err(error) = lock(file).append(text.as_bytes()) {
-                throttled!(error, "a line of the audit log is lost: {error}");
-            }
+    /// Where the log of changes has it, if at all.
+    fn series(&self) -> Option<Series> {
+        match self {
+            Self { allowed: Some(false), .. } => Some(Series::Denials),
+            Self { has_no_effect: true, .. } => None,
+            Self { is_identified: true, .. } => Some(Series::Changes),
+            _ => Some(Series::Anonymous),
         }
+    }
+
+    fn text(&self) -> String {
+        escape::line(&serde_json::to_string(self).expect("a value with text for keys, in memory")) + "\n"
     }
 }
 
 impl Audit {
-    /// Starts new files. `None` if no audit log is configured.
-    pub(crate) fn create(files: &[AuditFile]) -> Result<Option<Self>, AuditError> {
-        let open = |file: &AuditFile| {
-            LogFile::open(&file.path, &file.rotation)
-                .map(Mutex::new)
-                .map_err(|cause| AuditError { path: file.path.clone(), cause })
+    /// `None` if there is no audit log. `count_lost` gets the number of lines that are not written.
+    pub(crate) fn create(
+        config: &Resolved,
+        count_lost: impl Fn(usize) + Send + Sync + 'static,
+    ) -> Result<Option<Self>, AuditError> {
+        let count_lost = Arc::new(count_lost);
+        let sink = match (&config.audit, &config.data_dir) {
+            (AuditConfig::Requests(files), _) => Sink::Requests(files.iter().map(open).collect::<Result<_, _>>()?),
+            (AuditConfig::Changes, Some(data_dir)) => {
+                let count_lost = Arc::clone(&count_lost);
+                let report = move |count, error: LossError| report_loss(&*count_lost, count, error);
+                Sink::Changes(ChangeLog::start(data_dir.join(DIRECTORY), report).map_err(AuditError::Thread)?)
+            }
+            (AuditConfig::Changes, None) | (AuditConfig::Disabled, _) => return Ok(None),
         };
-        let files = files.iter().map(open).collect::<Result<Vec<_>, _>>()?;
-        Ok((!files.is_empty()).then_some(Self(files)))
+        Ok(Some(Self { sink, count_lost }))
     }
 
-    /// Writes the line of a request that was refused before its token was looked at.
-    pub(crate) fn refused(&self, method: Method, path: &str, from: Option<IpAddr>, status: u16) {
-        self.begin("not identified".to_owned(), method, path, from).status = Some(status);
+    /// Whether a response waits until its line is complete and written.
+    pub(crate) const fn is_synchronous(&self) -> bool {
+        matches!(self.sink, Sink::Requests(_))
     }
 
-    /// Begins the line of a request.
-    pub(crate) fn line(&self, call: &Call, client: &Result<Arc<Caller>, TokenError>) -> Line<'_> {
-        let mut line = self.begin("unknown token".to_owned(), call.method, &call.path, call.source);
-        if let Ok(client) = client {
-            line.identify(client);
+    /// Begins the line of a request, unless this log leaves it out.
+    pub(crate) fn begin(&self, call: &Call) -> Option<Line> {
+        self.line("unknown token", call)
+    }
+
+    /// Writes the line of a request that was refused before its token and its body were looked at.
+    pub(crate) fn refused(&self, call: &Call, status: u16) {
+        if let Some(line) = self.line("not identified", call) {
+            self.write(Line { status: Some(status), ..line });
         }
-        line
     }
 
-    fn begin(&self, client: String, method: Method, path: &str, from: Option<IpAddr>) -> Line<'_> {
-        let time = rfc3339(clock::unix_ms());
-        let method = method.as_str();
-        let path = format::truncated(without_secret(path));
-        Line { audit: self, time, client, method, path, from, status: None, allowed: None, unauthenticated: true }
+    fn line(&self, client: &str, call: &Call) -> Option<Line> {
+        let route = if call.method == Method::Get { None } else { routes::lookup(call.method, &call.path) };
+        let subjects = route.and_then(|(route, id)| Subjects::of(route, &id, call));
+        (subjects.is_some() || self.is_synchronous()).then(|| Line::new(client, call, subjects))
     }
+
+    pub(crate) fn write(&self, mut line: Line) {
+        let denied = |status| matches!(status, 401 | 403) || (line.unauthenticated && status >= 400);
+        line.allowed = line.allowed.or_else(|| line.status.map(|status| !denied(status)));
+
+        match &self.sink {
+            Sink::Requests(files) => {
+                let text = line.text();
+                for error in files.iter().filter_map(|file| lock(file).append(text.as_bytes()).err()) {
+                    report_loss(&*self.count_lost, 1, error);
+                }
+            }
+            Sink::Changes(log) => {
+                if let Some(Err(error)) = line.series().map(|series| log.push(series, &line.text())) {
+                    report_loss(&*self.count_lost, 1, error);
+                }
+            }
+        }
+    }
+
+    /// Waits briefly for the lines that are queued, before the agent stops.
+    pub(crate) fn flush(&self) {
+        if let Sink::Changes(log) = &self.sink {
+            log.flush();
+        }
+    }
+}
+
+fn open(file: &AuditFile) -> Result<Mutex<LogFile>, AuditError> {
+    let opened = LogFile::open(&file.path, &file.rotation);
+    opened.map(Mutex::new).map_err(|cause| AuditError::Sink { path: file.path.clone(), cause })
+}
+
+fn report_loss(count_lost: &dyn Fn(usize), count: usize, cause: impl Display) {
+    count_lost(count);
+    throttled!(error, "a line of the audit log is lost: {cause}");
 }
 
 fn without_secret(path: &str) -> String {

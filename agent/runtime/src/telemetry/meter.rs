@@ -97,6 +97,8 @@ pub(crate) enum Metric {
     TurnDelay,
     /// A join or a push/pull was told to wait, because lists of members have used up their share of the time.
     ListDeferred,
+    /// A line of the audit log was not written.
+    AuditLost,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -107,7 +109,7 @@ enum Kind {
 }
 
 /// Every event, in the order of the enum, with the name of its metric.
-const METRICS: [(Metric, Kind, &str); 40] = [
+const METRICS: [(Metric, Kind, &str); 41] = [
     (Metric::KvApply, Kind::Timer, "kvs.apply"),
     (Metric::TxnApply, Kind::Timer, "txn.apply"),
     (Metric::CatalogRegister, Kind::Timer, "catalog.register"),
@@ -148,6 +150,7 @@ const METRICS: [(Metric, Kind, &str); 40] = [
     (Metric::XdsStreamStart, Kind::Timer, "xds.server.streamStart"),
     (Metric::TurnDelay, Kind::Timer, "lictor.turn.delay"),
     (Metric::ListDeferred, Kind::Counter, "lictor.gossip.requests_deferred"),
+    (Metric::AuditLost, Kind::Counter, "lictor.audit.lost"),
 ];
 
 /// Events whose durations are also shown as histograms.

@@ -133,6 +133,7 @@ fn cluster_settings(cluster: &Cluster, management: &str, invitation_key: &str) -
     let mut config = json!({
         "server": true, "datacenter": cluster.datacenter, "domain": cluster.domain,
         "encrypt": STANDARD.encode(random::<32>()?),
+        "audit": {"enabled": true},
         "backups": {"interval": "1h", "retain": 30},
         // Without TLS only this machine is served.
         "client_addr": "127.0.0.1", "ports": {"https": HTTPS_PORT},

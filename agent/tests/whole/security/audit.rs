@@ -1,7 +1,8 @@
 //! The audit log.
 
-use crate::support::cluster::{Cluster, send_request, until};
-use serde_json::json;
+use crate::support::cluster::{Agent, Cluster, send_request, until};
+use crate::support::production::Secure;
+use serde_json::{Value, json};
 
 const SECRET: &str = "6d7f0c11-3c3c-4c3c-8c3c-3c3c3c3c3c3c";
 
@@ -29,7 +30,7 @@ async fn a_request_that_waited_for_the_leader_has_its_accessor() {
     cluster.up(&late).await;
     let token = until("the token", async || {
         let (status, body) = cluster.get(&leader, &format!("/v1/acl/token/self?token={SECRET}")).await.ok()?;
-        (status == 200).then(|| serde_json::from_str::<serde_json::Value>(&body).expect("JSON"))
+        (status == 200).then(|| serde_json::from_str::<Value>(&body).expect("JSON"))
     })
     .await;
     let join = format!("/v1/agent/join/{}", cluster.ip(2));
@@ -74,13 +75,13 @@ async fn each_request_is_a_line_without_secrets() {
         assert_eq!(send_request(&cluster, &agent, token, method, path, body).await.0, *status, "{path}");
     }
     let text = log(&cluster);
-    let lines: Vec<serde_json::Value> = text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
+    let lines: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
     for (_, _, path, _, status, allowed) in cases {
         let line = lines.iter().find(|line| line["path"] == path).expect("a line");
         assert!(line["status"] == status && line["allowed"] == allowed, "{line}");
     }
     let of = |path: &str, allowed: bool| {
-        let fits = |line: &&serde_json::Value| line["path"] == path && line["allowed"] == allowed;
+        let fits = |line: &&Value| line["path"] == path && line["allowed"] == allowed;
         lines.iter().filter(fits).map(|line| line["client"].as_str().expect("a client").to_owned()).collect::<Vec<_>>()
     };
     assert_eq!(of("/v1/kv/theirs", false), ["anonymous", "unknown token"]);
@@ -96,7 +97,7 @@ async fn a_request_that_waited_for_its_token_at_a_client_agent_has_its_accessor(
     cluster.up(&client).await;
     let token = until("the token", async || {
         let (_, body) = cluster.get(&server, &format!("/v1/acl/token/self?token={SECRET}")).await.ok()?;
-        serde_json::from_str::<serde_json::Value>(&body).ok()
+        serde_json::from_str::<Value>(&body).ok()
     })
     .await;
     let join = format!("/v1/agent/join/{}", client.ip);
@@ -107,4 +108,79 @@ async fn a_request_that_waited_for_its_token_at_a_client_agent_has_its_accessor(
     );
     assert_eq!((registered.0, joined.0), (200, 200), "{registered:?}");
     assert!(log(&cluster).contains(token["AccessorID"].as_str().unwrap()), "{}", log(&cluster));
+}
+
+/// The lines of one series of the log in a data directory.
+fn series(agent: &Agent, name: &str) -> Vec<Value> {
+    let text = std::fs::read_to_string(agent.dir.join(format!("audit/{name}.json"))).unwrap_or_default();
+    text.split_inclusive('\n')
+        .filter(|line| line.ends_with('\n'))
+        .map(|line| serde_json::from_str(line).unwrap())
+        .collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_invited_agent_logs_who_has_changed_what_and_nothing_routine() {
+    let secure = Secure::new(1).await;
+    let mut client = secure.client(4, "app").await;
+    let send = async |method: &str, path: &str, body: Value| {
+        let (status, response) = secure.send_request(&client, &secure.root, method, path, body).await;
+        assert_eq!(status, 200, "{path}: {response}");
+        serde_json::from_str::<Value>(&response).unwrap_or_default()
+    };
+
+    let policy = send("PUT", "/v1/acl/policy", json!({"name": "billing"})).await;
+    send("DELETE", &format!("/v1/acl/policy/{}", policy["ID"].as_str().unwrap()), Value::Null).await;
+    let token = send("PUT", "/v1/acl/token", json!({"SecretID": SECRET})).await;
+    send("PUT", "/v1/connect/intentions/exact?source=web&destination=pay", json!({"Action": "allow"})).await;
+    let operations = [("get-or-empty", "read"), ("set", "a\nb"), ("delete-tree", "old/")];
+    let operations = operations.map(|(verb, key)| json!({"KV": {"Verb": verb, "Key": key, "Value": "aHVudGVyMg=="}}));
+    send("PUT", "/v1/txn", json!(operations)).await;
+    send("DELETE", "/v1/kv/tmp/?recurse", Value::Null).await;
+    send("PUT", "/v1/agent/service/register", json!({"Name": "web", "Check": {"TTL": "1m"}})).await;
+
+    send("PUT", "/v1/agent/check/pass/service:web", Value::Null).await;
+    send("PUT", "/v1/txn", json!(operations[..1])).await;
+    send("PUT", "/v1/kv/unchanged?cas=1", json!(1)).await;
+    send("POST", "/v1/internal/acl/authorize", json!([])).await;
+    for (token, path) in
+        [(SECRET, "/v1/kv/denied"), ("unknown", "/v1/nothing"), ("", "/v1/agent/check/pass/service:web")]
+    {
+        assert_ne!(secure.send_request(&client, token, "PUT", path, json!(1)).await.0, 200);
+    }
+    let accessor = send("GET", "/v1/acl/token/self", Value::Null).await["AccessorID"].take();
+
+    let denials =
+        until("the denial", async || Some(series(&client, "denials")).filter(|lines| !lines.is_empty())).await;
+    assert_eq!(
+        (denials.len(), &denials[0]["client"], &denials[0]["allowed"]),
+        (1, &token["AccessorID"], &json!(false))
+    );
+    until("all changes", async || (series(&client, "changes").len() >= 7).then_some(())).await;
+    client.stop().await;
+    client.start();
+    secure.cluster.up(&client).await;
+
+    let changes = series(&client, "changes");
+    assert!(changes.iter().all(|line| line["client"] == accessor), "{changes:?}");
+    let subjects = changes.iter().flat_map(|line| line["subjects"].as_array().unwrap());
+    let shown =
+        |subject: &Value| ["action", "kind", "name"].map(|field| subject[field].as_str().unwrap_or("-")).join(" ");
+    let mut subjects = Vec::from_iter(subjects.map(shown));
+    subjects.sort();
+    let expected = [
+        "delete acl-policy billing",
+        "delete key-prefix old/",
+        "delete key-prefix tmp/",
+        "write acl-policy billing",
+        "write acl-token -",
+        "write intention web => pay",
+        "write key a\nb",
+        "write service web",
+    ];
+    assert_eq!(subjects, expected);
+    let text = json!(changes).to_string();
+    assert!(
+        text.contains(token["AccessorID"].as_str().unwrap()) && !text.contains(SECRET) && !text.contains("aHVudGVyMg")
+    );
 }

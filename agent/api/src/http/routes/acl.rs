@@ -9,7 +9,7 @@ use crate::http::openapi::acl::{
     PolicyDefinition, RoleDefinition, TokenDefinition, Variables,
 };
 use crate::http::openapi::{json, list, one, param, words};
-use crate::http::properties::Property::{AtPrimary, CopiedRead, CopiedWrite, InConsul, OneAgent};
+use crate::http::properties::Property::{AtPrimary, CopiedRead, CopiedWrite, InConsul, OneAgent, Routine};
 use crate::http::route::Permission::{Filtered, Open, Own, Read, Write};
 use crate::http::route::ServedBy::Catalog;
 use crate::http::route::{Body, Route};
@@ -183,6 +183,7 @@ pub(super) const ROUTES: &[Route] = &[
         acl::templates::preview,
     )
     .says("The policy that a template generates", &[], one::<WirePolicy<'_>>())
+    .with(&[Routine])
     .reads(json::<Variables>())
     .or(&[ACL_DISABLED])
     .with(&[CopiedWrite]),
@@ -192,6 +193,7 @@ pub(super) const ROUTES: &[Route] = &[
             .says("Whether the caller's token has each of the listed permissions", &[], list::<acl::rights::Decision>())
             .reads(json::<Vec<AclQuestion>>())
             .or(&[ACL_DISABLED])
+            .with(&[Routine])
     },
     get("/v1/acl/why", Filtered, Catalog, acl::rights::why)
         .says(

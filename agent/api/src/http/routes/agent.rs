@@ -9,7 +9,7 @@ use crate::call::{Method, Plan};
 use crate::http::agent::health::Fare;
 use crate::http::agent::identity::{Identity, Version};
 use crate::http::openapi::{PEM, TEXT, body, json, list, one, param, words};
-use crate::http::properties::Property::{AnyId, InstanceHealth, NeedsGossip, OneAgent, Registration};
+use crate::http::properties::Property::{AnyId, InstanceHealth, NeedsGossip, OneAgent, Registration, Routine};
 use crate::http::route::Permission::{Filtered, Open, Read, Write};
 use crate::http::route::ServedBy::{Agent, Catalog};
 use crate::http::route::{Body, Route};
@@ -152,20 +152,20 @@ pub(super) const SERVICES: &[Route] = &[
     agent_put("/v1/agent/check/pass/{check}", Filtered, Body::None, agent::checks::pass)
         .says("Reports that a TTL check passes", &[param::NOTE], &[])
         .or(TTL_ERRORS)
-        .with(&[Registration]),
+        .with(&[Registration, Routine]),
     agent_put("/v1/agent/check/warn/{check}", Filtered, Body::None, agent::checks::warn)
         .says("Reports that a TTL check warns", &[param::NOTE], &[])
         .or(TTL_ERRORS)
-        .with(&[Registration]),
+        .with(&[Registration, Routine]),
     agent_put("/v1/agent/check/fail/{check}", Filtered, Body::None, agent::checks::fail)
         .says("Reports that a TTL check is critical", &[param::NOTE], &[])
         .or(TTL_ERRORS)
-        .with(&[Registration]),
+        .with(&[Registration, Routine]),
     agent_put("/v1/agent/check/update/{check}", Filtered, Body::Json, agent::checks::update)
         .says("Reports the status of a TTL check", &[], &[])
         .reads(json::<body::CheckUpdate>())
         .or(TTL_ERRORS)
-        .with(&[Registration]),
+        .with(&[Registration, Routine]),
     get("/v1/agent/connect/ca/roots", Open, Catalog, connect::cached_roots).says(
         "The roots that sign, or have signed, certificates of services",
         &[param::READ, param::PEM],
@@ -181,6 +181,7 @@ pub(super) const SERVICES: &[Route] = &[
         ..agent_put("/v1/agent/connect/authorize", Filtered, Body::Json, connect::authorize)
             .says("Whether a client may connect to a service", &[], one::<connect::Verdict>())
             .reads(json::<body::Connection>())
+            .with(&[Routine])
     },
     get("/v1/agent/health/service/id/{id}", Filtered, Agent, agent::health::by_id)
         .says("The health of a service of this agent", &[param::FORMAT], &[json::<Fare<'_>>(), TEXT])

@@ -6,7 +6,7 @@ use crate::call::Method;
 use crate::http::openapi::mesh::Document;
 use crate::http::openapi::{body, json, list, one, param, words};
 use crate::http::properties::Property::{
-    AnyId, ChangesDns, ClientCache, DcInBody, Dependency, Discovery, IgnoresDc, ManyNodes, NoRefresh, OneNode,
+    AnyId, ChangesDns, ClientCache, DcInBody, Dependency, Discovery, IgnoresDc, ManyNodes, NoRefresh, OneNode, Routine,
     SameEverywhere, ServerCache, Urgent,
 };
 use crate::http::route::Permission::{Filtered, Open, Read};
@@ -108,5 +108,5 @@ pub(super) const COORDINATES: &[Route] = &[
         .says("Sets the coordinate of a node", &[param::DATACENTER], &[])
         .reads(json::<body::CoordinateUpdate>())
         .or(&[INVALID_REQUEST])
-        .with(&[DcInBody]),
+        .with(&[DcInBody, Routine]),
 ];

@@ -126,6 +126,14 @@ pub fn body(method: Method, path: &str) -> Body {
         .map_or(Body::None, |route| route.body)
 }
 
+/// The route that a method and a path name, with the decoded id, whether or not the agent would serve it.
+pub fn lookup(method: Method, path: &str) -> Option<(&'static Route, Cow<'_, str>)> {
+    let routes = candidates(path);
+    let (pattern, id) = best_match(routes, path)?;
+    let route = routes.iter().find(|route| route.pattern == pattern && route.method == method)?;
+    Some((route, decode(id)?))
+}
+
 /// Whether any route that matches this path has the property.
 pub fn has_property(path: &str, property: Property) -> bool {
     candidates(path).iter().any(|route| route.has(property) && route.pattern.id_in(path).is_some())

@@ -5,7 +5,7 @@ use super::responses::INVALID_REQUEST;
 use crate::call::Method;
 use crate::http::openapi::{json, list, param};
 use crate::http::properties::Property::{
-    ClientCache, Dependency, Discovery, ManyNodes, NoIndex, OneNode, ServerCache, Troubles, Urgent,
+    ClientCache, Dependency, Discovery, ManyNodes, NoIndex, OneNode, Routine, ServerCache, Troubles, Urgent,
 };
 use crate::http::route::Permission::{Filtered, ReadTersely};
 use crate::http::route::ServedBy::Catalog;
@@ -89,7 +89,7 @@ pub(super) const ROUTES: &[Route] = &[
         )
         .reads(json::<reports::CallerReport>())
         .or(&[INVALID_REQUEST])
-        .with(&[Urgent]),
+        .with(&[Urgent, Routine]),
     get("/v1/changes", Filtered, Catalog, changes::list).says(
         "Recent changes, the newest first; an addition to Consul's API",
         &[param::READ, param::CHANGES],

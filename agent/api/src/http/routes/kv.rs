@@ -4,7 +4,7 @@ use super::entries::{catalog_write, get};
 use super::responses::{INVALID_REQUEST, NOT_FOUND, ROLLED_BACK, STALE_SEQUENCER, TRUE};
 use crate::call::Method;
 use crate::http::openapi::{BYTES, TEXT, body, json, list, one, param};
-use crate::http::properties::Property::{ChangesDns, CreatesSession, InConsul, NoIndex, Repeatable, Urgent};
+use crate::http::properties::Property::{ChangesDns, CreatesSession, InConsul, NoIndex, Repeatable, Routine, Urgent};
 use crate::http::route::Permission::Filtered;
 use crate::http::route::ServedBy::Catalog;
 use crate::http::route::{Body, Route};
@@ -51,7 +51,7 @@ pub(super) const SESSIONS: &[Route] = &[
     catalog_write(Method::Put, "/v1/session/renew/{session}", Filtered, Body::None, session::renew)
         .says("Renews a session for its TTL", &[param::DATACENTER], list::<WireSession<'_>>())
         .or(&[NOT_FOUND])
-        .with(&[Repeatable, Urgent, InConsul]),
+        .with(&[Repeatable, Urgent, InConsul, Routine]),
     get("/v1/session/info/{session}", Filtered, Catalog, session::info)
         .says("A session, in a list that is empty when there is none", &[param::READ], list::<WireSession<'_>>())
         .with(&[InConsul]),

@@ -9,7 +9,7 @@ use crate::http::openapi::mesh::{
 };
 use crate::http::openapi::{PEM, body, json, list, one, param};
 use crate::http::properties::Property::{
-    AtPrimary, CopiedRead, CopiedWrite, IgnoresDc, MeshCache, NoIndex, OnlyReads, ServerCache,
+    AtPrimary, CopiedRead, CopiedWrite, IgnoresDc, MeshCache, NoIndex, OnlyReads, Routine, ServerCache,
 };
 use crate::http::route::Permission::{Filtered, Open, Read, Write};
 use crate::http::route::ServedBy::Catalog;
@@ -133,5 +133,6 @@ pub(super) const CA: &[Route] = &[
     .with(&[AtPrimary]),
     catalog_write(Method::Put, "/v1/internal/connect/sign", Filtered, Body::Json, connect::sign)
         .says("Signs a certificate of a service, on behalf of an agent", &[], one::<Leaf>())
-        .reads(json::<body::SigningRequest>()),
+        .reads(json::<body::SigningRequest>())
+        .with(&[Routine]),
 ];

@@ -21,7 +21,7 @@ use crate::telemetry::audit::Audit;
 use crate::telemetry::meter::Metric;
 use crate::telemetry::monitor::Monitor;
 use lictor_api::acl::{Permissions, TokenResolver};
-use lictor_api::call::{AgentAction, Call, Method, Read, Reply, Subject};
+use lictor_api::call::{AgentAction, Call, Method, Params, Read, Reply, Subject};
 use lictor_api::http::answer;
 use lictor_api::http::properties::Property;
 use lictor_api::http::route::{Route, ServedBy};
@@ -62,7 +62,7 @@ pub struct Dispatcher {
     pub(crate) state: Arc<State>,
     /// For tokens that are set over the API; `None` if they are not persisted.
     tokens: Option<Mutex<TokenFile>>,
-    audit: Option<Audit>,
+    pub(crate) audit: Option<Audit>,
     pub(crate) quota: AnonymousQuota,
     pub rng: Mutex<Rng>,
     /// Asks the process to read its configuration again.
@@ -146,9 +146,9 @@ impl Dispatcher {
     }
 
     /// Begins the audit record of a request. This precedes the request, which may delete its own token.
-    pub(crate) async fn begin_audit(&self, call: &Call) -> Option<AuditRecord<'_>> {
+    pub(crate) async fn begin_audit(self: &Arc<Self>, call: &Call) -> Option<Box<AuditRecord>> {
         let audit = self.audit.as_ref()?;
-        Some(Box::pin(AuditRecord::begin(self, audit, call)).await)
+        Some(Box::pin(AuditRecord::begin(self, audit, call, audit.begin(call)?)).await)
     }
 
     /// Charges a large or blocking request without a valid token to the quota, before its body is read.
@@ -179,7 +179,7 @@ impl Dispatcher {
     /// Responds to a request that is refused before it is routed.
     pub(crate) fn refuse(&self, method: Method, path: &str, from: Option<IpAddr>, reply: Reply) -> Reply {
         if let Some(audit) = &self.audit {
-            audit.refused(method, path, from, reply.status);
+            audit.refused(&Call { source: from, ..Call::new(method, path, Params::default()) }, reply.status);
         }
         answer::finish(reply, &self.handle.facts)
     }

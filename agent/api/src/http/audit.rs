@@ -1,0 +1,237 @@
+//! What a request changes, for the audit log: kinds and names, never values.
+//!
+//! The agent that a client has called may have no catalog, so the subjects come from the request and its response alone.
+
+use super::handler::json;
+use super::properties::Property;
+use super::route::Route;
+use crate::call::{Call, Method, Reply};
+use lictor_base::json::Object;
+use lictor_catalog::mesh::IntentionChange;
+use lictor_catalog::{AclCommand, AclKey, Command, MeshCommand, PreparedCommand, Store};
+use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use serde::Serialize;
+use serde_json::Value;
+
+/// In the response to a deletion by ID: the percent-encoded name of the object.
+const DELETED: &str = "x-lictor-deleted";
+/// Maximum number of subjects of one request: all operations of a transaction.
+const SUBJECTS_MAX: usize = super::txn::OPS_MAX;
+/// Maximum length of a kind, a name or an ID, in bytes.
+const TEXT_MAX: usize = 512;
+
+/// The routes about one object: how their paths begin, its kind, and the fields with its name and its ID.
+const OBJECTS: [(&str, &str, &str, &str); 15] = [
+    ("/v1/acl/auth-method", "auth-method", "Name", "Name"),
+    ("/v1/acl/binding-rule", "binding-rule", "BindName", "ID"),
+    ("/v1/acl/bootstrap", "acl-token", "", "AccessorID"),
+    ("/v1/acl/invitation", "invitation", "Group", "ID"),
+    ("/v1/acl/login", "acl-token", "AuthMethod", "AccessorID"),
+    ("/v1/acl/policy", "acl-policy", "Name", "ID"),
+    ("/v1/acl/role", "acl-role", "Name", "ID"),
+    ("/v1/acl/token", "acl-token", "", "AccessorID"),
+    ("/v1/agent/check/", "check", "Name", "ID"),
+    ("/v1/agent/drain/service/", "drain", "", ""),
+    ("/v1/agent/service/maintenance/", "maintenance", "", ""),
+    ("/v1/agent/service/", "service", "Name", "ID"),
+    ("/v1/catalog/instances/", "service", "", ""),
+    ("/v1/query", "prepared-query", "Name", "ID"),
+    ("/v1/session/", "session", "Name", "ID"),
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum Action {
+    Write,
+    Delete,
+}
+
+#[derive(Debug, Serialize)]
+struct Subject {
+    action: Action,
+    kind: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    name: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    id: String,
+}
+
+/// The objects that one request writes or deletes. It is empty if the path says all, as for a reload.
+#[derive(Debug, Default, Serialize)]
+pub struct Subjects {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    subjects: Vec<Subject>,
+    /// The number of further ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    omitted: Option<usize>,
+    /// The field of the response with the ID that the servers have generated.
+    #[serde(skip)]
+    id_field: Option<&'static str>,
+}
+
+impl Subjects {
+    /// `id` is the one in the path. `None` for a request that only reads, or that is routine.
+    pub fn of(route: &Route, id: &str, call: &Call) -> Option<Self> {
+        if route.only_reads() || route.has(Property::Routine) {
+            return None;
+        }
+        let template = route.pattern.template();
+        let is_deletion =
+            call.method == Method::Delete || ["deregister", "destroy"].iter().any(|verb| template.contains(verb));
+        let action = if is_deletion { Action::Delete } else { Action::Write };
+
+        let mut subjects = Self::default();
+        if template.starts_with("/v1/kv/") {
+            let has_prefix = ["recurse", "sequence"].iter().any(|name| super::options::switch(call, name) == Ok(true));
+            subjects.add(action, if has_prefix { "key-prefix" } else { "key" }, id, "");
+            return Some(subjects);
+        }
+
+        let body = json(call).unwrap_or_default();
+        match template {
+            "/v1/txn" => {
+                body.as_array().into_iter().flatten().for_each(|operation| subjects.add_operation(operation));
+                subjects.subjects.first()?;
+            }
+            "/v1/catalog/register" => subjects.add_registration(&body),
+            "/v1/catalog/deregister" => subjects.add_deregistration(&body),
+            "/v1/config" => subjects.add(action, text(&body, "Kind"), text(&body, "Name"), ""),
+            "/v1/config/{entry}" => {
+                let (kind, name) = id.split_once('/').unwrap_or((id, ""));
+                subjects.add(action, kind, name, "");
+            }
+            "/v1/connect/intentions/exact" => {
+                let [source, destination] =
+                    ["source", "destination"].map(|name| call.params.get(name).unwrap_or_default());
+                subjects.add(action, "intention", &intention(source, destination), "");
+            }
+            _ if template.starts_with("/v1/connect/intentions") => {
+                subjects.add(
+                    action,
+                    "intention",
+                    &intention(text(&body, "SourceName"), text(&body, "DestinationName")),
+                    id,
+                );
+                subjects.id_field = Some("ID");
+            }
+            _ => {
+                if let Some((_, kind, name, id_field)) = OBJECTS.iter().find(|(start, ..)| template.starts_with(start))
+                {
+                    // A deletion ignores its body.
+                    let body = if is_deletion { &Value::Null } else { &body };
+                    subjects.add(action, kind, text(body, name), if id.is_empty() { text(body, id_field) } else { id });
+                    subjects.id_field = Some(id_field);
+                }
+            }
+        }
+        Some(subjects)
+    }
+
+    /// Adds what only the servers know: the ID of a new object, or the name of a deleted one.
+    pub fn complete(&mut self, reply: &Reply) {
+        let Some(subject) = self.subjects.first_mut() else { return };
+        if let Some(name) = reply.header(DELETED) {
+            subject.name = truncated(&percent_decode_str(name).decode_utf8_lossy());
+        }
+        if let Some(field) = self.id_field
+            && let Ok(body) = serde_json::from_slice(&reply.body)
+            && !text(&body, field).is_empty()
+        {
+            subject.id = truncated(text(&body, field));
+        }
+    }
+
+    fn add(&mut self, action: Action, kind: &str, name: &str, id: &str) {
+        if self.subjects.len() == SUBJECTS_MAX {
+            *self.omitted.get_or_insert(0) += 1;
+        } else {
+            self.subjects.push(Subject { action, kind: truncated(kind), name: truncated(name), id: truncated(id) });
+        }
+    }
+
+    fn add_registration(&mut self, body: &Value) {
+        self.add(Action::Write, "node", text(body, "Node"), "");
+        let service = field(body, "Service");
+        if service.is_object() {
+            self.add(Action::Write, "service", text(service, "Service"), text(service, "ID"));
+        }
+        let checks = field(body, "Checks").as_array().into_iter().flatten().chain([field(body, "Check")]);
+        for check in checks.filter(|check| check.is_object()) {
+            self.add(Action::Write, "check", text(check, "Name"), text(check, "CheckID"));
+        }
+    }
+
+    fn add_deregistration(&mut self, body: &Value) {
+        let node = text(body, "Node");
+        let (kind, id) = match (text(body, "ServiceID"), text(body, "CheckID")) {
+            ("", "") => return self.add(Action::Delete, "node", node, ""),
+            ("", check) => ("check", check),
+            (service, _) => ("service", service),
+        };
+        self.add(Action::Write, "node", node, "");
+        self.add(Action::Delete, kind, "", id);
+    }
+
+    /// Adds an operation of a transaction, unless it only reads.
+    fn add_operation(&mut self, operation: &Value) {
+        let present = |name| Some((name, field(operation, name))).filter(|(_, fields)| fields.is_object());
+        let Some((table, fields)) = ["KV", "Node", "Service", "Check"].into_iter().find_map(present) else { return };
+        let verb = text(fields, "Verb");
+        let action = match verb {
+            "set" | "cas" | "lock" | "unlock" => Action::Write,
+            "delete" | "delete-cas" | "delete-tree" => Action::Delete,
+            _ => return,
+        };
+
+        let row = field(fields, table);
+        match table {
+            "KV" => self.add(action, if verb == "delete-tree" { "key-prefix" } else { "key" }, text(fields, "Key"), ""),
+            "Node" => self.add(action, "node", text(row, "Node"), ""),
+            "Service" => self.add(action, "service", text(row, "Service"), text(row, "ID")),
+            _ => self.add(action, "check", text(row, "Name"), text(row, "CheckID")),
+        }
+    }
+}
+
+/// The name of the object that a command deletes by its ID.
+pub fn deleted_name(command: &Command, store: &Store) -> Option<String> {
+    match command {
+        Command::Acl(AclCommand::Delete(AclKey::Policy(id))) => Some(store.acl().policy(*id)?.name.clone()),
+        Command::Acl(AclCommand::Delete(AclKey::Role(id))) => Some(store.acl().role(*id)?.name.clone()),
+        Command::Prepared(PreparedCommand::Delete(id)) => Some(store.prepared(*id)?.name.clone()),
+        Command::Mesh(MeshCommand::Intention(IntentionChange::DeleteById(id))) => {
+            let deleted = store.config_entries().intention_by_id(id)?;
+            Some(intention(&deleted.source_name, &deleted.destination_name))
+        }
+        _ => None,
+    }
+}
+
+/// Tells the agent that the client has called the result of [`deleted_name`].
+pub fn with_deleted_name(reply: Reply, name: Option<&str>) -> Reply {
+    match name {
+        Some(name) if reply.status == 200 => {
+            reply.with(DELETED, utf8_percent_encode(&truncated(name), NON_ALPHANUMERIC).to_string())
+        }
+        _ => reply,
+    }
+}
+
+fn intention(source: &str, destination: &str) -> String {
+    if destination.is_empty() { String::new() } else { format!("{source} => {destination}") }
+}
+
+/// A field in any spelling that the handlers accept.
+fn field<'a>(object: &'a Value, name: &str) -> &'a Value {
+    // Underscores alone would match the empty name.
+    let found = if name.is_empty() { None } else { Object::of(object).ok().and_then(|object| object.get(name)) };
+    found.unwrap_or(&Value::Null)
+}
+
+fn text<'a>(object: &'a Value, name: &str) -> &'a str {
+    field(object, name).as_str().unwrap_or_default()
+}
+
+fn truncated(text: &str) -> String {
+    if text.len() > TEXT_MAX { format!("{}...", &text[..text.floor_char_boundary(TEXT_MAX)]) } else { text.to_owned() }
+}

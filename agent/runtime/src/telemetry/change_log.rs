@@ -1,0 +1,208 @@
+//! The files of the audit log in the data directory. A thread writes them, so a slow or full disk delays no request.
+//!
+//! Each series has its own queue and its own space, so a flood of one displaces nothing in another. A file is opened for
+//! each batch, so a restart continues it, and a directory that was deleted or unwritable recovers.
+
+use crate::os::fs::{FileError, group_readable_file};
+use lictor_base::sync::lock;
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::time::Duration;
+use std::{fs, mem, thread};
+
+/// The size at which a file is rotated, and that of each queue, in bytes.
+const FILE_MAX: usize = 4 << 20;
+/// The pause between batches, during which no request wakes the thread.
+const BATCH_INTERVAL: Duration = Duration::from_millis(20);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A group of rotated files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Series {
+    Changes,
+    /// Changes without a token. Anybody can cause such lines, by a write that has no effect.
+    Anonymous,
+    Denials,
+}
+
+impl Series {
+    const ALL: [Self; 3] = [Self::Changes, Self::Anonymous, Self::Denials];
+
+    /// The path of the current file, or of the one that is `age` rotations older.
+    fn path(self, directory: &Path, age: usize) -> PathBuf {
+        let name = match self {
+            Self::Changes => "changes",
+            Self::Anonymous => "anonymous",
+            Self::Denials => "denials",
+        };
+        directory.join(if age == 0 { format!("{name}.json") } else { format!("{name}.{age}.json") })
+    }
+
+    const fn old_files(self) -> usize {
+        if matches!(self, Self::Changes) { 11 } else { 1 }
+    }
+}
+
+/// Why lines are not in the log.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LossError {
+    #[error("the disk is too slow for them")]
+    QueueFull,
+    #[error(transparent)]
+    File(FileError),
+}
+
+#[derive(Debug, Default)]
+struct Queues {
+    /// Whole lines, for each series.
+    lines: [Vec<u8>; Series::ALL.len()],
+    is_writing: bool,
+    is_closed: bool,
+}
+
+impl Queues {
+    fn is_empty(&self) -> bool {
+        self.lines.iter().all(Vec::is_empty)
+    }
+}
+
+/// The sending side. The thread ends when it is dropped.
+#[derive(Debug)]
+pub(super) struct ChangeLog(Arc<(Mutex<Queues>, Condvar)>);
+
+impl ChangeLog {
+    /// `report_loss` gets the number of lines that a write has lost.
+    pub(super) fn start(
+        directory: PathBuf,
+        report_loss: impl Fn(usize, LossError) + Send + 'static,
+    ) -> io::Result<Self> {
+        let shared = Arc::<(Mutex<Queues>, Condvar)>::default();
+        let log = Self(Arc::clone(&shared));
+        thread::Builder::new().name("audit".to_owned()).spawn(move || {
+            while let Some(batch) = next_batch(&shared.0, &shared.1) {
+                for (series, lines) in Series::ALL.into_iter().zip(batch).filter(|(_, lines)| !lines.is_empty()) {
+                    if let Err(cause) = append(&directory, series, &lines) {
+                        let count = lines.split_inclusive(|byte| *byte == b'\n').count();
+                        report_loss(count, LossError::File(FileError::new(series.path(&directory, 0), cause)));
+                    }
+                }
+                lock(&shared.0).is_writing = false;
+                shared.1.notify_all();
+                #[expect(clippy::disallowed_methods, reason = "the thread serves only this log")]
+                thread::sleep(BATCH_INTERVAL);
+            }
+        })?;
+        Ok(log)
+    }
+
+    pub(super) fn push(&self, series: Series, line: &str) -> Result<(), LossError> {
+        let (queues, changed) = &*self.0;
+        let mut queues = lock(queues);
+        let was_empty = queues.is_empty();
+        let lines = &mut queues.lines[series as usize];
+        if lines.len() + line.len() > FILE_MAX {
+            return Err(LossError::QueueFull);
+        }
+        lines.extend_from_slice(line.as_bytes());
+        drop(queues);
+
+        if was_empty {
+            changed.notify_all();
+        }
+        Ok(())
+    }
+
+    /// Waits briefly until the queued lines are written.
+    pub(super) fn flush(&self) {
+        let (queues, changed) = &*self.0;
+        drop(changed.wait_timeout_while(lock(queues), FLUSH_TIMEOUT, |queues| queues.is_writing || !queues.is_empty()));
+    }
+}
+
+impl Drop for ChangeLog {
+    fn drop(&mut self) {
+        let (queues, changed) = &*self.0;
+        lock(queues).is_closed = true;
+        changed.notify_all();
+    }
+}
+
+/// Waits for lines; `None` once the log is closed and all are written.
+fn next_batch(queues: &Mutex<Queues>, changed: &Condvar) -> Option<[Vec<u8>; Series::ALL.len()]> {
+    let is_idle = |queues: &mut Queues| queues.is_empty() && !queues.is_closed;
+    let mut queues = changed.wait_while(lock(queues), is_idle).unwrap_or_else(PoisonError::into_inner);
+    queues.is_writing = !queues.is_empty();
+    queues.is_writing.then(|| mem::take(&mut queues.lines))
+}
+
+/// Writes all lines or none.
+fn append(directory: &Path, series: Series, lines: &[u8]) -> io::Result<()> {
+    let path = series.path(directory, 0);
+    match fs::metadata(&path) {
+        Ok(file) if file.len() + lines.len() as u64 > FILE_MAX as u64 => rotate(directory, series)?,
+        Ok(_) => {}
+        Err(_) if directory.is_dir() => {}
+        Err(_) => fs::create_dir(directory)?,
+    }
+
+    let mut file = group_readable_file().create(true).append(true).open(path)?;
+    let length = file.metadata()?.len();
+    file.write_all(lines).inspect_err(|_| _ = file.set_len(length))
+}
+
+fn rotate(directory: &Path, series: Series) -> io::Result<()> {
+    for age in (0..series.old_files()).rev() {
+        let path = series.path(directory, age);
+        if path.exists() {
+            fs::rename(path, series.path(directory, age + 1))?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::mpsc;
+
+    #[test]
+    fn denials_and_restarts_displace_no_change_and_take_bounded_space() {
+        let scratch = tempfile::tempdir().unwrap();
+        let directory = scratch.path().join("audit");
+        let denial = "d".repeat(FILE_MAX / 2 - 1) + "\n";
+        for _ in 0..15 {
+            let log = ChangeLog::start(directory.clone(), |_, error| panic!("{error}")).unwrap();
+            log.push(Series::Changes, "change\n").unwrap();
+            log.push(Series::Denials, &denial).unwrap();
+            let shared = Arc::clone(&log.0);
+            drop(log);
+            while Arc::strong_count(&shared) > 1 {
+                thread::yield_now();
+            }
+        }
+
+        assert_eq!(fs::read_to_string(directory.join("changes.json")).unwrap(), "change\n".repeat(15));
+        let size = |name| fs::metadata(directory.join(name)).map(|file| file.len() as usize).ok();
+        let sizes = ["denials.json", "denials.1.json", "denials.2.json"].map(size);
+        assert_eq!(sizes, [Some(FILE_MAX / 2), Some(FILE_MAX), None]);
+    }
+
+    #[test]
+    fn lost_lines_are_counted_and_the_log_recovers() {
+        let scratch = tempfile::tempdir().unwrap();
+        let directory = scratch.path().join("audit");
+        fs::write(&directory, "no directory").unwrap();
+        let (losses, lost) = mpsc::channel();
+        let log = ChangeLog::start(directory.clone(), move |count, _| losses.send(count).unwrap()).unwrap();
+        log.push(Series::Changes, "one\ntwo\n").unwrap();
+        assert_eq!(lost.recv(), Ok(2));
+        assert!(matches!(log.push(Series::Denials, &"x".repeat(FILE_MAX + 1)), Err(LossError::QueueFull)));
+
+        fs::remove_file(&directory).unwrap();
+        log.push(Series::Changes, "three\n").unwrap();
+        drop(log);
+        assert!(lost.recv().is_err(), "the thread ends without another loss");
+        assert_eq!(fs::read_to_string(directory.join("changes.json")).unwrap(), "three\n");
+    }
+}
