@@ -37,7 +37,8 @@ impl Format {
         }
     }
 
-    fn of(path: &Path) -> Option<Self> {
+    /// The format that the extension of a file names.
+    pub fn of(path: &Path) -> Option<Self> {
         path.extension().and_then(|suffix| Self::named(&suffix.to_str()?.to_lowercase()))
     }
 }

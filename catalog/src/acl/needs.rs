@@ -126,12 +126,8 @@ fn mesh(command: &MeshCommand, store: &Store, permissions: &dyn Authorizer) -> R
     match command {
         MeshCommand::Put { entry, .. } => {
             config_entry(entry.kind(), entry.name(), store, permissions)?;
-            // A chain reveals the services that it leads to.
-            if matches!(entry.kind(), Kind::ServiceResolver | Kind::ServiceRouter | Kind::ServiceSplitter) {
-                entry
-                    .destinations()
-                    .into_iter()
-                    .try_for_each(|name| permissions.ask(Access::Read, Resource::Service, name))?;
+            for name in entry.revealed_services() {
+                permissions.ask(Access::Read, Resource::Service, name)?;
             }
         }
         MeshCommand::Delete { kind, name, .. } => config_entry(*kind, name, store, permissions)?,

@@ -17,7 +17,7 @@ pub use database::{PRIMARY_SUFFIX, is_mysql_url};
 pub use groups::{TargetGroup, TargetVersion};
 pub(crate) use settings::Settings;
 pub use settings::{MINIMUM, PROBE, REPORTERS};
-pub use target::{Subject, Target, TargetBasis, Test};
+pub use target::{PING_CHECK, Subject, Target, TargetBasis, Test};
 
 use crate::command::{HEALTH_LEVEL, LIVENESS_LEVEL};
 use crate::model::{Check, CheckDefinition, CheckId, Index, NodeName, Service, Status, folded};

@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 
-const PING_CHECK: &str = "externalNodeHealth";
+/// The ID of the check that monitors add to a node with `external-probe`.
+pub const PING_CHECK: &str = "externalNodeHealth";
 /// As for the checks of agents.
 const DEREGISTER_AFTER_MIN: Duration = Duration::from_secs(60);
 /// How long an external node may fail its ping before it is removed.

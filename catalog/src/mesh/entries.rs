@@ -205,6 +205,17 @@ impl ConfigEntries {
     }
 }
 
+/// A copy of entries that were read, without their indexes or any check.
+impl FromIterator<Arc<ConfigEntry>> for ConfigEntries {
+    fn from_iter<I: IntoIterator<Item = Arc<ConfigEntry>>>(entries: I) -> Self {
+        let mut table = Self::default();
+        for entry in entries {
+            table.insert(ConfigRow { entry, create_index: Index(0), modify_index: Index(0) });
+        }
+        table
+    }
+}
+
 fn references<'a>(entry: &'a ConfigEntry, key: &'a RowKey) -> impl Iterator<Item = (Arc<str>, RowKey)> {
     entry.destinations().into_iter().map(|name| (folded(name).into(), key.clone()))
 }

@@ -21,6 +21,15 @@ const CHAIN_STEP_WORK: usize = 8;
 const SOURCES_PER_WORK: usize = 16;
 
 impl ConfigEntries {
+    /// These entries after one is written or deleted, unless a leader that has them would refuse that.
+    pub fn with_change(&self, kind: Kind, name: &str, entry: Option<Arc<ConfigEntry>>) -> Result<Self, Invalid> {
+        self.check_cost(kind, name, entry.clone())?;
+        let mut after = self.clone();
+        after.set(kind, name, entry, self.index);
+        after.check_change(self, kind, name).0?;
+        Ok(after)
+    }
+
     /// Checks these entries, which differ from `before` in the one with this kind and name. Also returns the
     /// [work](crate::Applied::work) of that.
     pub(crate) fn check_change(&self, before: &Self, kind: Kind, name: &str) -> (Result<(), Invalid>, usize) {

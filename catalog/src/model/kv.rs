@@ -6,6 +6,8 @@ use std::fmt;
 use std::sync::Arc;
 use uuid::Uuid;
 
+/// The flags of the key of a lock, as Consul's clients set them.
+pub const LOCK_FLAGS: u64 = 0x2ddc_cbc0_58a5_0c18;
 /// The flags of the keys of a semaphore, as Consul's clients set them.
 pub const SEMAPHORE_FLAGS: u64 = 0xe0f6_9a2b_aa41_4de0;
 

@@ -27,7 +27,7 @@ pub use condition::{Condition, ConditionKind};
 pub use coordinate::{Coordinate, DIMENSIONS, NodeCoordinate, NotFinite};
 pub use extension::Extension;
 pub use journal::{Attribution, Dependency, Event, EventKind, JournalEntry, ServerState, Turn};
-pub use kv::{KvEntry, KvRow, SEMAPHORE_FLAGS};
+pub use kv::{KvEntry, KvRow, LOCK_FLAGS, SEMAPHORE_FLAGS};
 pub use name::{CheckId, NodeName, ServiceId, ServiceName, folded, is_below};
 pub use node::{GOSSIP_KEYS_META, HOST_NAME_META, NO_GOSSIP_META, Node, VERSION_META};
 pub use prepared::{Failover, FailoverTarget, PreparedQuery, ServiceQuery, Template};

@@ -15,14 +15,16 @@ const ARGUMENTS: &str = "ScriptArgs";
 const METHOD_SECRETS: [&str; 2] = ["ServiceAccountJWT", "OIDCClientSecret"];
 
 impl CheckDefinition {
-    fn has_secrets(&self) -> bool {
+    /// Whether it has anything that only writers of its check may see.
+    pub fn has_secrets(&self) -> bool {
         let is_secret = |(name, values): (&String, &Vec<String>)| {
             name != EXTRA_HEADER || values.first().is_some_and(|extra| extra.contains(ARGUMENTS))
         };
         !self.body.is_empty() || self.http.contains('@') || self.tcp.contains('@') || self.header.iter().any(is_secret)
     }
 
-    fn hide_secrets(&mut self) {
+    /// Turns it into what other readers see.
+    pub fn hide_secrets(&mut self) {
         hide_user(&mut self.http);
         hide_user(&mut self.tcp);
         if !self.body.is_empty() {

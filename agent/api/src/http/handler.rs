@@ -6,7 +6,7 @@ use super::properties::Property;
 use super::route::Permission;
 use crate::acl::Caller;
 use crate::call::{Call, Plan, Reply};
-use lictor_base::json::{TooManyValues, check_size};
+use lictor_base::json::{Object, TooManyValues, check_size};
 use lictor_base::time::Instant;
 use lictor_catalog::Authorizer;
 use lictor_catalog::acl::{Access, RecordingAuthorizer, Resource};
@@ -97,6 +97,12 @@ pub(super) fn checked_json<T: JsonSchema>(call: &Call) -> Result<Value, BodyErro
     let parsed = json(call)?;
     fields::check::<T>(&parsed)?;
     Ok(parsed)
+}
+
+/// A definition from a file, after its field names are checked against `T`.
+pub(super) fn checked_object<T: JsonSchema>(definition: &Value) -> Result<Object<'_>, Reply> {
+    fields::check::<T>(definition).map_err(decode_error)?;
+    Object::of(definition).map_err(decode_error)
 }
 
 /// The body as JSON. Like Go's decoder, it ignores what follows the first value.

@@ -47,6 +47,6 @@ pub(super) const fn entry(name: &str) -> Result<(), LongId> {
     limit("name", name.len(), ID_MAX)
 }
 
-pub(super) const fn key(key: &str) -> Result<(), LongId> {
+pub const fn key(key: &str) -> Result<(), LongId> {
     limit("key", key.len(), KEY_MAX)
 }

@@ -1,6 +1,8 @@
 //! `/v1/query/...`: prepared queries, and their execution.
 
+use super::handler::checked_object;
 use super::openapi::body::QueryDefinition;
+use super::wire::WireQuery;
 use super::{Context, decode_error, kv, options, parse_body, session};
 use crate::call::{Call, Plan, Reply, WriteAnswer};
 use lictor_base::boolean::parse_bool;
@@ -9,6 +11,7 @@ use lictor_base::time::parse_duration;
 use lictor_catalog::model::{Failover, FailoverTarget, ServiceQuery, Template, Ttl};
 use lictor_catalog::{Command, Execution, PreparedCommand, PreparedQuery, Query};
 use lictor_local::meta::validate_meta;
+use serde_json::{Value, json};
 use uuid::Uuid;
 
 /// Shown instead of a token that the client may not see; never a real token.
@@ -28,6 +31,12 @@ pub(crate) fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan
     }
     let query = Box::new(definition(&object)?);
     Ok(Plan::Write(Command::Prepared(PreparedCommand::Create(query)), WriteAnswer::Id))
+}
+
+/// Validates a definition as far as that needs no catalog, and returns it as a read would show it.
+pub fn normalize(body: &Value) -> Result<Value, Reply> {
+    let query = definition(&checked_object::<QueryDefinition>(body)?)?;
+    Ok(json!(WireQuery::from(&query)))
 }
 
 /// The id in the path is used; the one in the body is ignored.

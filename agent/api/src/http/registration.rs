@@ -74,10 +74,7 @@ impl From<Bad> for Reply {
 pub(super) fn register(context: &Context<'_>, call: &Call, body: &Value) -> Result<Register, Reply> {
     let object = Object::of(body).map_err(decode_error)?;
     options::here_by(context, call, &object)?;
-    let mut register = read_register(&object)?;
-    id_limit::node(&register.node.name)?;
-    register.service.iter().try_for_each(id_limit::service)?;
-    register.checks.iter().try_for_each(|check| id_limit::check(&check.id, &check.service_id))?;
+    let mut register = validate(&object)?;
 
     let store = &context.view.store;
     for (check, given) in register.checks.iter_mut().zip(checks_in(&object).map_err(decode_error)?) {
@@ -90,6 +87,15 @@ pub(super) fn register(context: &Context<'_>, call: &Call, body: &Value) -> Resu
     {
         return Err(unknown.into());
     }
+    Ok(register)
+}
+
+/// Decodes a registration, and checks all that does not depend on the catalog.
+pub fn validate(body: &Object<'_>) -> Result<Register, Reply> {
+    let register = read_register(body)?;
+    id_limit::node(&register.node.name)?;
+    register.service.iter().try_for_each(id_limit::service)?;
+    register.checks.iter().try_for_each(|check| id_limit::check(&check.id, &check.service_id))?;
     Ok(register)
 }
 

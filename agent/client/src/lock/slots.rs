@@ -10,13 +10,11 @@ use crate::Request;
 use crate::rows::Pair;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use lictor_catalog::model::SEMAPHORE_FLAGS;
+use lictor_catalog::model::{LOCK_FLAGS, SEMAPHORE_FLAGS};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 const KV: &str = "/v1/kv/";
-/// Flags of the key of a lock.
-const LOCK_FLAGS: u64 = 0x2ddc_cbc0_58a5_0c18;
 
 /// Why a prefix cannot be used. Nothing was written.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]

@@ -146,7 +146,7 @@ impl Kind {
     }
 
     /// The permission for this access to the entry with this name; `None` if none is needed.
-    pub(crate) const fn resource(self, access: Access, name: &str) -> Option<(Resource, &str)> {
+    pub const fn resource(self, access: Access, name: &str) -> Option<(Resource, &str)> {
         let reading = matches!(access, Access::Read);
         match self {
             Self::ServiceDefaults | Self::ServiceResolver | Self::ServiceRouter | Self::ServiceSplitter => {
@@ -301,6 +301,12 @@ impl ConfigEntry {
 
     pub(super) fn as_intentions(&self) -> Option<&ServiceIntentions> {
         if let Self::ServiceIntentions(entry) = self { Some(entry) } else { None }
+    }
+
+    /// The services that its writer must be able to read, because its chain reveals them.
+    pub fn revealed_services(&self) -> BTreeSet<&str> {
+        let is_routing = matches!(self.kind(), Kind::ServiceResolver | Kind::ServiceRouter | Kind::ServiceSplitter);
+        if is_routing { self.destinations() } else { BTreeSet::new() }
     }
 
     /// The other services that it sends traffic to. For a gateway, they may include the wildcard.

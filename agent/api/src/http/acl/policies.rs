@@ -6,12 +6,15 @@ use super::{
 };
 use crate::acl::rules::Rules;
 use crate::call::{Call, Plan, Reply, Shown, WriteAnswer};
+use crate::http::handler::checked_object;
 use crate::http::openapi::acl::PolicyDefinition;
+use crate::http::wire::WirePolicy;
 use crate::http::{Context, options};
-use lictor_base::json::Object;
+use lictor_base::json::{BadField, Object};
 use lictor_catalog::model::AclPolicy;
 use lictor_catalog::query::{AclBy, AclQuery};
 use lictor_catalog::{AclCommand, AclKey, AclRow, Command, Query};
+use serde_json::{Value, json};
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -48,8 +51,7 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan
 
     let value = parse_definition::<PolicyDefinition>(call, KIND)?;
     let object = Object::of(&value).map_err(field_error(KIND))?;
-    let string = |name| object.string(name).map_err(field_error(KIND));
-    let given = string("ID")?;
+    let given = object.string("ID").map_err(field_error(KIND))?;
     if text.is_empty() && !given.is_empty() {
         return Err(Reply::text(400, "Cannot specify the ID when creating a new policy"));
     }
@@ -57,15 +59,7 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan
         return Err(Reply::text(400, "Policy ID in URL and payload do not match"));
     }
 
-    let mut policy = AclPolicy {
-        name: string("Name")?,
-        text: string("Rules")?,
-        description: string("Description")?,
-        rules: Vec::new(),
-        datacenters: object.strings("Datacenters").map_err(field_error(KIND))?,
-        ..AclPolicy::default()
-    };
-
+    let mut policy = decode(&object).map_err(field_error(KIND))?;
     let acl = context.view.store.acl();
     let old = if text.is_empty() {
         None
@@ -82,7 +76,7 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan
         return Err(invalid_request(format!("Changing the {what} {} policy is not permitted", old.name)));
     }
 
-    let Rules { rules, ignored } = Rules::parse(&policy.text).map_err(|bad| invalid_request(bad.to_string()))?;
+    let Rules { rules, ignored } = parse_rules(&policy)?;
     for ignored in ignored {
         tracing::warn!("policy {:?}: {ignored}", policy.name);
     }
@@ -91,6 +85,29 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan
     let row = AclRow::Policy(Arc::new(policy));
     let command = if old.is_some() { AclCommand::Update(row) } else { AclCommand::Create(row) };
     Ok(Plan::Write(Command::Acl(command), WriteAnswer::Acl(Shown::Plain)))
+}
+
+/// Validates the definition of a new policy, and returns it as a read would show it.
+pub fn normalize(body: &Value) -> Result<Value, Reply> {
+    let policy = decode(&checked_object::<PolicyDefinition>(body)?).map_err(field_error(KIND))?;
+    check_name(&policy.name, None)?;
+    parse_rules(&policy)?;
+    Ok(json!(WirePolicy::from(&policy)))
+}
+
+/// The policy without its id and its parsed rules.
+fn decode(object: &Object<'_>) -> Result<AclPolicy, BadField> {
+    Ok(AclPolicy {
+        name: object.string("Name")?,
+        text: object.string("Rules")?,
+        description: object.string("Description")?,
+        datacenters: object.strings("Datacenters")?,
+        ..AclPolicy::default()
+    })
+}
+
+fn parse_rules(policy: &AclPolicy) -> Result<Rules, Reply> {
+    Rules::parse(&policy.text).map_err(|bad| invalid_request(bad.to_string()))
 }
 
 fn check_name(name: &str, old: Option<&Arc<AclPolicy>>) -> Result<(), Reply> {

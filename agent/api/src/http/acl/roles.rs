@@ -6,13 +6,18 @@ use super::{
     require_present,
 };
 use crate::call::{Call, Plan, Reply, Shown, WriteAnswer};
+use crate::http::handler::checked_object;
 use crate::http::openapi::acl::RoleDefinition;
+use crate::http::wire::WireRole;
 use crate::http::{Context, options};
-use lictor_base::json::Object;
+use lictor_base::json::{Object, same};
 use lictor_catalog::model::AclRole;
-use lictor_catalog::query::{AclBy, AclQuery};
+use lictor_catalog::query::{AclBy, AclQuery, Linked};
+use lictor_catalog::store::Acl;
 use lictor_catalog::{AclCommand, AclKey, AclRow, Command, Query};
+use serde_json::{Map, Value, json};
 use std::sync::Arc;
+use uuid::Uuid;
 
 const KIND: &str = "Role";
 /// Maximum length of a name in bytes.
@@ -44,8 +49,7 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan
 
     let value = parse_definition::<RoleDefinition>(call, KIND)?;
     let object = Object::of(&value).map_err(field_error(KIND))?;
-    let string = |name| object.string(name).map_err(field_error(KIND));
-    let given = string("ID")?;
+    let given = object.string("ID").map_err(field_error(KIND))?;
     if !given.is_empty() && given != text {
         return Err(Reply::text(400, "Role ID in URL and payload do not match"));
     }
@@ -58,6 +62,28 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan
         Some(acl.role(id).ok_or_else(|| invalid_request(format!("cannot find role {text}")))?.id)
     };
 
+    let row = AclRow::Role(Arc::new(AclRole { id: role_id.unwrap_or_default(), ..decode(acl, &object)? }));
+    let command = if role_id.is_some() { AclCommand::Update(row) } else { AclCommand::Create(row) };
+    Ok(Plan::Write(Command::Acl(command), WriteAnswer::Acl(Shown::Plain)))
+}
+
+/// Validates the definition of a role, and returns it as a read would show it. Its policies are only names.
+pub fn normalize(body: &Value) -> Result<Value, Reply> {
+    let object = checked_object::<RoleDefinition>(body)?;
+    let links = object.objects("Policies").map_err(field_error(KIND))?;
+    let links = links.iter().map(|link| Ok((Uuid::nil(), link.string("Name")?)));
+    let policies = links.collect::<Result<_, _>>().map_err(field_error(KIND))?;
+
+    let fields = object.iter().filter(|(name, _)| !same(name, "Policies"));
+    let unlinked = Map::from_iter(fields.map(|(name, value)| (name.to_owned(), value.clone())));
+    let role = Arc::new(decode(&Acl::default(), &Object::from(&unlinked))?);
+    let linked = Linked { row: AclRow::Role(Arc::clone(&role)), policies, roles: Vec::new() };
+    Ok(json!(WireRole::of(&role, &linked)))
+}
+
+/// The role without its id.
+fn decode(acl: &Acl, object: &Object<'_>) -> Result<AclRole, Reply> {
+    let string = |name| object.string(name).map_err(field_error(KIND));
     let name = string("Name")?;
     if name.is_empty() {
         return Err(invalid_request("Invalid Role: no Name is set"));
@@ -67,12 +93,8 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan
         return Err(invalid_request(format!("Invalid Role: {why}")));
     }
 
-    let grants = grants::read(acl, &object, Grantee::Role)?;
-    let id = role_id.unwrap_or_default();
-    let description = string("Description")?;
-    let row = AclRow::Role(Arc::new(AclRole { id, name, description, grants, ..AclRole::default() }));
-    let command = if role_id.is_some() { AclCommand::Update(row) } else { AclCommand::Create(row) };
-    Ok(Plan::Write(Command::Acl(command), WriteAnswer::Acl(Shown::Plain)))
+    let grants = grants::read(acl, object, Grantee::Role)?;
+    Ok(AclRole { name, description: string("Description")?, grants, ..AclRole::default() })
 }
 
 pub(crate) fn delete(context: &Context<'_>, _: &Call, text: &str) -> Result<Plan, Reply> {

@@ -36,9 +36,8 @@ pub(crate) fn write(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan,
         error => decode_error(&error),
     })?;
 
-    crate::http::id_limit::entry(entry.name())?;
     let cas = cas(call)?;
-    prepare(&mut entry).and_then(|()| support::check(&entry)).map_err(invalid)?;
+    validate(&mut entry)?;
     Ok(Plan::Write(Command::Mesh(MeshCommand::Put { entry: Arc::new(entry), cas }), WriteAnswer::Boolean))
 }
 
@@ -53,6 +52,12 @@ pub(crate) fn delete(context: &Context<'_>, call: &Call, path: &str) -> Result<P
     }
     let answer = if cas.is_some() { WriteAnswer::Boolean } else { WriteAnswer::EmptyObject };
     Ok(Plan::Write(Command::Mesh(MeshCommand::Delete { kind, name: name.to_owned(), cas }), answer))
+}
+
+/// As [`prepare`], with the further rules for what clients write.
+pub fn validate(entry: &mut ConfigEntry) -> Result<(), Reply> {
+    crate::http::id_limit::entry(entry.name())?;
+    prepare(entry).and_then(|()| support::check(entry)).map_err(invalid)
 }
 
 /// Makes a decoded entry ready to be proposed.

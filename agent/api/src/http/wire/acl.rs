@@ -194,7 +194,7 @@ pub(in crate::http) struct WireRole<'a> {
 }
 
 impl<'a> WireRole<'a> {
-    fn of(role: &'a AclRole, linked: &'a Linked) -> Self {
+    pub(in crate::http) fn of(role: &'a AclRole, linked: &'a Linked) -> Self {
         let AclRole { id, name, description, grants, create_index, modify_index } = role;
         let grants = WireGrants::of(grants, linked);
         Self {

@@ -80,7 +80,7 @@ pub use rows::{ALL_CRITICAL, encode};
 pub(super) use rows::{HealthEntry, NodeList, NodeMap};
 pub(crate) use selection::Selection;
 pub(super) use service::CatalogService;
-pub(super) use service::WireService;
+pub use service::WireService;
 pub use service_health::ServiceHealth;
 pub use session::{WireId, WireSession};
 pub(super) use state::server_state;

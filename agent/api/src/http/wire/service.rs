@@ -173,7 +173,7 @@ const fn is_no_port(port: &u16) -> bool {
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "Service")]
 #[serde(rename_all = "PascalCase")]
-pub(in crate::http) struct WireService<'a> {
+pub struct WireService<'a> {
     #[serde(skip_serializing_if = "str::is_empty")]
     kind: &'static str,
     #[serde(rename = "ID")]
@@ -202,7 +202,7 @@ pub(in crate::http) struct WireService<'a> {
 }
 
 impl<'a> WireService<'a> {
-    pub(in crate::http) fn of(service: &'a Service) -> Self {
+    pub fn of(service: &'a Service) -> Self {
         let Service {
             node: _,
             id,
