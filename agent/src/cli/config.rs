@@ -1,12 +1,11 @@
 //! `config`: writes, reads, lists and deletes the config entries of the service mesh.
 
 use super::args::{flag_value, flag_values, is_on, operands, text};
-use super::services::configure::{KIND, at_primary};
+use super::services::configure::{KIND, SETTINGS, at_primary};
 use super::verb::{CommandError, Environment, Output};
 use super::{Verb, client, data, format, table};
 use clap::{Arg, ArgMatches, Command, value_parser};
 use lictor_base::json::Members;
-use lictor_catalog::health::{MINIMUM, PROBE, REPORTERS};
 use lictor_client::{Request, Response};
 use lictor_config::flags::switch;
 use serde::Deserialize;
@@ -124,7 +123,7 @@ fn write(matches: &ArgMatches, environment: &Environment) -> Result<Output, Comm
 /// Adds the settings of `services configure` that the file does not name. Returns a note for each.
 fn keep_settings(entry: &mut Value, stored: &Value) -> String {
     let mut notes = String::new();
-    for key in [MINIMUM, PROBE, REPORTERS] {
+    for key in SETTINGS {
         let value = &stored["Meta"][key];
         if value.is_string() && entry["Meta"].get(key).is_none() {
             entry["Meta"][key] = value.clone();

@@ -1,5 +1,6 @@
 //! Malformed arguments, and malformed answers of an agent: see [`crate::malformed`].
 
+pub(crate) use super::apply::malformed as apply_document;
 pub(crate) use super::kv::import::data as import;
 use super::verb::{Environment, Output};
 use super::{VERBS, argv, dispatch, explain, parse, root, spelled_out};

@@ -1,13 +1,14 @@
 //! The command line, with Consul's commands, flags, texts and exit codes. A command is a file with `arguments` for clap
-//! and a `run` that returns what to print. Only `verb.rs` prints, and `agent`, `debug`, `health`, `lock`, `monitor` and
-//! `watch`, which keep running. All of them escape what they print to a terminal. `sidecar`, `connect proxy` and
-//! `snapshot agent` only log.
+//! and a `run` that returns what to print. Only `verb.rs` prints, and `agent`, `apply`, `debug`, `health`, `lock`,
+//! `monitor` and `watch`, which keep running. All of them escape what they print to a terminal. `sidecar`,
+//! `connect proxy` and `snapshot agent` only log.
 //!
 //! Client commands reach an agent only over HTTP. They share its wire types, configuration parser and TLS code.
 
 mod absent;
 mod acl;
 mod agent;
+mod apply;
 mod args;
 mod argv;
 mod catalog;
@@ -85,6 +86,7 @@ enum Verb {
 
 const VERBS: &[Verb] = &[
     Verb::Group("acl", "Manages ACL tokens, policies, roles and logins", acl::VERBS),
+    Verb::Leaf("apply", "Makes the cluster's configuration match a directory", apply::arguments, apply::run),
     Verb::Group(
         "catalog",
         "Lists datacenters, nodes and services",
@@ -136,6 +138,12 @@ const VERBS: &[Verb] = &[
         drain::run,
     ),
     Verb::Leaf("event", "Fires a user event at every agent", event::arguments, event::run),
+    Verb::Leaf(
+        "export",
+        "Writes the cluster's configuration into a directory, for apply",
+        apply::export::arguments,
+        apply::export::run,
+    ),
     Verb::Leaf("force-leave", "Forces a failed member into the left state", force_leave::arguments, force_leave::run),
     Verb::Leaf("health", "Shows where services run, and whether they are healthy", health::arguments, health::run),
     Verb::Leaf("info", "Shows the agent's statistics", info::arguments, info::run),

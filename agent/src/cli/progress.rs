@@ -8,12 +8,18 @@ use std::io::{IsTerminal, Read};
 pub(crate) struct Progress(ProgressBar);
 
 const BYTES: &str = "{prefix} {wide_bar} {bytes}/{total_bytes} {bytes_per_sec} {eta}";
+const ITEMS: &str = "{prefix} {wide_bar} {pos}/{len} {eta}";
 const UNKNOWN: &str = "{prefix} {spinner} {bytes} {bytes_per_sec}";
 
 impl Progress {
     /// For a known number of bytes.
     pub(crate) fn of(what: &'static str, bytes: u64) -> Self {
         Self::new(what, Some(bytes), BYTES)
+    }
+
+    /// For a known number of items.
+    pub(crate) fn counted(what: &'static str, items: usize) -> Self {
+        Self::new(what, Some(items as u64), ITEMS)
     }
 
     /// For an unknown number of bytes.

@@ -72,6 +72,7 @@ pub static DECODERS: &[Decoder] = &[
     decoder("acl_jwt", access::jwt, by_hand, 64, 512),
     decoder("acl_rules", access::rules, by_hand, 64, 1024),
     decoder("acl_selector", access::selector, by_hand, 16384, 4096),
+    decoder("apply_document", cli::malformed::apply_document, by_hand, 16384, 4096),
     decoder(
         "bootstrap_message",
         consensus::malformed::bootstrap_message,

@@ -6,6 +6,7 @@
 
 mod agents;
 mod api;
+mod apply;
 mod datacenters;
 mod imports;
 mod keys;

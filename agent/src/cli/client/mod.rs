@@ -262,7 +262,8 @@ impl Client {
 
     fn url(&self, path: &str, query: &Query) -> String {
         let mut serializer = form_urlencoded::Serializer::new(String::new());
-        for (key, value) in query.iter().chain(&self.options.query) {
+        let defaults = self.options.query.iter().filter(|(key, _)| query.iter().all(|(own, _)| own != key));
+        for (key, value) in query.iter().chain(defaults) {
             if value.is_empty() {
                 serializer.append_key_only(key);
             } else {
@@ -312,6 +313,16 @@ impl Client {
     /// The error for a response that cannot be decoded.
     pub(crate) fn decode_error(&self, error: &serde_json::Error) -> ClientError {
         ClientError::Decode { address: self.options.address(), cause: error.to_string() }
+    }
+
+    /// The primary, if this datacenter is a secondary. Writes of entries and ACLs go there, and need its indexes.
+    pub(crate) fn primary_datacenter(&self) -> Result<Option<String>, ClientError> {
+        let status: serde_json::Value = match self.get("/v1/acl/replication", &[]) {
+            // ACLs are disabled, so the operators' route needs no permission.
+            Err(ClientError::Status { status: 401, .. }) => self.get("/v1/operator/replication", &[])?,
+            status => status?,
+        };
+        Ok(status["SourceDatacenter"].as_str().filter(|name| !name.is_empty()).map(str::to_owned))
     }
 
     /// As if it had been given by `-datacenter`.

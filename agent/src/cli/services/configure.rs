@@ -15,6 +15,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub(crate) const KIND: &str = "service-defaults";
+/// The keys of its `Meta` that this command sets.
+pub(crate) const SETTINGS: [&str; 3] = [MINIMUM, PROBE, REPORTERS];
 const ATTEMPTS_MAX: usize = 10;
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -69,13 +71,10 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     )))
 }
 
-/// A secondary datacenter passes writes to its primary, where the entry has another index.
+/// The client for entries. If the primary is not known, the write has the better error.
 pub(crate) fn at_primary(client: Client) -> Client {
-    let status: Value = client.get("/v1/acl/replication", &[]).unwrap_or_default();
-    match status["SourceDatacenter"].as_str() {
-        None | Some("") => client,
-        Some(primary) => client.with_datacenter(Some(primary.to_owned())),
-    }
+    let primary = client.primary_datacenter().ok().flatten();
+    client.with_datacenter(primary)
 }
 
 fn settings(matches: &ArgMatches) -> Vec<Setting<'_>> {

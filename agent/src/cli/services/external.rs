@@ -6,7 +6,8 @@ use lictor_client::Request;
 use lictor_client::rows::Check;
 use serde_json::{Value, json};
 
-const EXTERNAL: &str = "external-node";
+/// The key of a node's metadata that says that it has no agent.
+pub(crate) const EXTERNAL: &str = "external-node";
 
 /// Writes a service, as the flags define it, to the catalog. A node that exists keeps its address and metadata.
 pub(super) fn register(client: &Client, node: &str, service: Value) -> Result<(), CommandError> {
@@ -41,17 +42,25 @@ fn remove_replaced_checks(client: &Client, node: &str, checks: &Value) -> Result
     Ok(())
 }
 
+/// The check of an instance in a registration. `number` counts from 1.
+pub(crate) fn check(instance: &str, number: usize, definition: &Value) -> Value {
+    let id = if number == 1 { format!("service:{instance}") } else { format!("service:{instance}:{number}") };
+    json!({"CheckID": id, "Name": format!("Service '{instance}' check"), "ServiceID": instance, "Definition": definition})
+}
+
 fn registration(node: &str, exists: bool, mut service: Value) -> Value {
     let mut take = |key| service.as_object_mut().and_then(|fields| fields.remove(key)).unwrap_or_default();
     let name = take("Name");
     let definitions = take("Checks");
     let id = service["ID"].as_str().filter(|id| !id.is_empty()).or_else(|| name.as_str());
     let id = id.unwrap_or_default().to_owned();
-    let check = |(definition, number): (&Value, usize)| {
-        let check_id = if number == 1 { format!("service:{id}") } else { format!("service:{id}:{number}") };
-        json!({"CheckID": check_id, "Name": format!("Service '{id}' check"), "ServiceID": id, "Definition": definition})
-    };
-    let checks: Vec<Value> = definitions.as_array().into_iter().flatten().zip(1..).map(check).collect();
+    let checks: Vec<Value> = definitions
+        .as_array()
+        .into_iter()
+        .flatten()
+        .zip(1..)
+        .map(|(definition, number)| check(&id, number, definition))
+        .collect();
     service["Service"] = name;
     json!({
         "Node": node,

@@ -2,7 +2,7 @@
 
 pub(crate) mod configure;
 pub(crate) mod deregister;
-mod external;
+pub(crate) mod external;
 pub(crate) mod register;
 
 use super::verb::CommandError;

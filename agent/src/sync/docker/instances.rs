@@ -6,7 +6,7 @@ use super::labels::{INSTANCES_MAX, LabelError, Labels, PortLabels, SIZE_MAX, ign
 use super::objects::{Inspection, signal_number};
 use super::ports::{self, Listener, Location, Port};
 use super::tag_labels::TagLabels;
-use crate::sync::{SERVICE_NAME_FORM, service_name, tags};
+use crate::sync::{EXTERNAL_SOURCE_KEY, SERVICE_NAME_FORM, service_name, tags};
 use lictor_local::meta::validate_meta;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -14,7 +14,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 /// The metadata that marks an instance as a sync's.
-pub(super) const EXTERNAL_SOURCE_KEY: &str = "external-source";
 pub(super) const EXTERNAL_SOURCE: &str = "docker";
 pub(super) const SOURCE_KEY: &str = "docker-source";
 pub(super) const CONTAINER_KEY: &str = "docker-container";

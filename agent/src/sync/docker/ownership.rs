@@ -2,10 +2,11 @@
 
 use super::Settings;
 use super::checks::{Health, container_check_id, service_check_id};
-use super::instances::{Container, EXTERNAL_SOURCE_KEY, Instance, SOURCE_KEY};
+use super::instances::{Container, Instance, SOURCE_KEY};
 use super::inventory::{Inventory, Presence};
 use super::marks::{AgentState, MarkedService, Origin};
 use super::ports::Listener;
+use crate::sync::EXTERNAL_SOURCE_KEY;
 use lictor_catalog::model::folded;
 use lictor_client::rows::Service;
 use std::collections::{BTreeMap, BTreeSet};

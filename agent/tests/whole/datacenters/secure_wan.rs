@@ -1,5 +1,6 @@
 //! Two production datacenters, as `lictor secure add-datacenter` makes them.
 
+use crate::apply::Directory;
 use crate::provisioning::secure_ops::{refuse, succeed};
 use crate::security::port::client::certificate_of;
 use crate::support::cluster::{Agent, lictor, until};
@@ -280,4 +281,31 @@ async fn a_service_is_configured_from_a_secondary() {
         assert_eq!(lictor(Some(&server), &words).2, "");
         shows(&secure, &server, "/v1/config/service-defaults/db", minimum).await;
     }
+}
+
+#[tokio::test]
+async fn apply_through_a_secondary_writes_entries_in_the_primary_and_keys_here() {
+    let secure = Secure::new(1).await;
+    succeed(&secure.folder, &["add-datacenter", "-datacenter=dc2", &server_flag(&secure, 11)]);
+    let server = secondary_server(&secure, 1, &[]).await;
+    shows(&secure, &server, "/v1/operator/replication", r#""Running":true"#).await;
+    let client = secondary_client(&secure, 14, "ci").await;
+
+    let shop = Directory::example(&secure.cluster, "shop");
+    let access = Directory::example(&secure.cluster, "access");
+    shop.run(&client, &secure.root, "apply", 0);
+    access.run(&client, &secure.root, "apply", 0);
+    shop.remove("api/canary.hcl");
+    assert!(shop.run(&client, &secure.root, "apply -prune", 0).contains("- service-splitter/shop-api"));
+    shop.run(&client, &secure.root, "apply -prune -dry-run", 0);
+    let plan = shop.run(&client, &secure.root, "apply -dry-run -datacenter=dc1", 2);
+    assert!(plan.contains("+ key shop/config/pool") && plan.contains("4 changes, 3 unchanged"), "{plan}");
+
+    // Only the secondary knows this token.
+    shows(&secure, &server, "/v1/acl/roles", "shop-deployer").await;
+    secure
+        .put(&client, &secure.root, "/v1/acl/token", json!({"Local": true, "Roles": [{"Name": "shop-deployer"}]}))
+        .await;
+    access.write("deployer.hcl", r#"{"Kind": "scope", "Owns": ["acl-*/shop-*"]}"#);
+    assert!(access.run(&secure.servers[0], &secure.root, "apply -prune", 1).contains(" in dc2 uses it"));
 }

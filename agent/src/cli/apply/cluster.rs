@@ -1,0 +1,379 @@
+//! Reads the stored objects that a directory declares or owns.
+
+use super::document::is_declarable;
+use super::files::Declaration;
+use super::node::ExternalNode;
+use super::object::{Id, Kind, Object};
+use crate::cli::client::{Client, ClientError, HiddenRows};
+use crate::cli::progress::Progress;
+use crate::cli::verb::CommandError;
+use crate::sync::EXTERNAL_SOURCE_KEY;
+use lictor_api::http::acl::policies;
+use lictor_catalog::mesh::{self, ConfigEntry};
+use lictor_catalog::model::{AclPolicy, LOCK_FLAGS, SEMAPHORE_FLAGS};
+use lictor_client::rows::Pair;
+use lictor_client::{Request, Response};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+
+/// The objects of a cluster, as far as they were read.
+#[derive(Debug, Default)]
+pub(super) struct Cluster {
+    pub(super) objects: BTreeMap<Id, Stored>,
+    /// The kinds of which the token may not read all objects.
+    pub(super) filtered_kinds: BTreeSet<Kind>,
+    /// The prefixes under which it may not read all keys, each with whether it sees none.
+    pub(super) filtered_prefixes: BTreeMap<String, bool>,
+    /// The tokens and binding rules of all datacenters. They are read only if a policy or a role is to be deleted.
+    pub(super) users: Vec<User>,
+}
+
+/// An object of the cluster.
+#[derive(Debug)]
+pub(super) struct Stored {
+    pub(super) object: Object,
+    /// The ID of a policy, a role or a query.
+    pub(super) uuid: String,
+    pub(super) modify_index: u64,
+    /// The flags of a key.
+    pub(super) flags: u64,
+    pub(super) protection: Option<Protection>,
+}
+
+/// Why an object is neither exported nor pruned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+pub(super) enum Protection {
+    #[error("it is built in")]
+    BuiltIn,
+    #[error("it belongs to an agent or a mirror, or lacks the metadata external-node=true")]
+    NotExternal,
+    #[error("it has a token, a session or no name")]
+    PrivateQuery,
+    #[error("a session has locked it")]
+    Locked,
+    #[error("it belongs to a program's lock or semaphore")]
+    Program,
+    #[error("it has an external-source")]
+    ExternalSource,
+    #[error("it holds a secret")]
+    Secret,
+    #[error("it has services that the token may not read")]
+    HiddenServices,
+    #[error("no document can declare it")]
+    Undeclarable,
+}
+
+/// A token or a binding rule, with a policy or a role that it links to.
+#[derive(Debug)]
+pub(super) struct User {
+    pub(super) label: String,
+    pub(super) kind: Kind,
+    /// That of a binding rule may have variables.
+    pub(super) name: String,
+}
+
+impl Stored {
+    /// `row` is its JSON in a response.
+    pub(super) fn new(object: Object, row: &Value, protection: Option<Protection>) -> Self {
+        let modify_index = row["ModifyIndex"].as_u64().unwrap_or_default();
+        Self { object, uuid: text(&row["ID"]).to_owned(), modify_index, flags: 0, protection }
+    }
+
+    /// As `protection`, with a costlier test.
+    pub(super) fn exemption(&self) -> Option<Protection> {
+        self.protection.or_else(|| (!is_declarable(&self.object)).then_some(Protection::Undeclarable))
+    }
+}
+
+/// A client that sends the requests for each kind to the datacenter that has its indexes.
+pub(super) struct Connection {
+    pub(super) client: Client,
+    primary: Option<String>,
+    /// Responses do not tell a caller without a token that they are filtered.
+    pub(super) is_denied_anonymously: bool,
+}
+
+impl Connection {
+    pub(super) fn new(client: Client) -> Result<Self, CommandError> {
+        let primary =
+            client.primary_datacenter().map_err(CommandError::context("Error finding the primary datacenter"))?;
+        let is_denied_anonymously = client.block_on(client.hidden_rows(false, &[("service", "")])) == HiddenRows::All;
+        Ok(Self { client, primary, is_denied_anonymously })
+    }
+
+    pub(super) fn send(&self, kind: Kind, request: Request) -> Result<Response, ClientError> {
+        let is_shared = matches!(kind, Kind::Policy | Kind::Role | Kind::Entry(_));
+        let primary = if is_shared { self.primary.clone() } else { None };
+        self.client.send_blocking(request.queries(primary.map(|name| ("dc", name))))
+    }
+
+    pub(super) fn read(&self, kind: Kind, request: Request) -> Result<Response, ClientError> {
+        let response = self.send(kind, request.query("consistent", ""))?;
+        // Without a leader, the routes of the web UI respond with what one server knows.
+        if response.status == 200 && response.header("x-consul-knownleader") == Some("false") {
+            return Err(ClientError::Unavailable("No cluster leader".to_owned()));
+        }
+        Ok(response)
+    }
+
+    /// One node of any sort, and whether the token may not read some of its services.
+    pub(super) fn node(&self, name: &str) -> Result<Option<(ExternalNode, bool)>, ClientError> {
+        let response = self.read(Kind::Node, Request::get("/v1/internal/ui/node/").name(name))?.found()?;
+        let decode = |response: Response| {
+            Ok((ExternalNode::from_dump(&response.json()?).map_err(undecodable)?, response.is_filtered()))
+        };
+        response.map(decode).transpose()
+    }
+}
+
+/// The path of the policy, role or query with this ID.
+pub(super) fn definition_path(kind: Kind, uuid: &str) -> String {
+    let collection = match kind {
+        Kind::Policy => "/v1/acl/policy",
+        Kind::Role => "/v1/acl/role",
+        _ => "/v1/query",
+    };
+    if uuid.is_empty() { collection.to_owned() } else { format!("{collection}/{uuid}") }
+}
+
+pub(super) fn read(connection: &Connection, declaration: &Declaration, prunes: bool) -> Result<Cluster, CommandError> {
+    let mut reader = Reader { connection, declaration, cluster: Cluster::default() };
+    let mut kinds = BTreeSet::from_iter(declaration.objects.values().map(|declared| declared.object.kind));
+    let declares_acls = kinds.contains(&Kind::Policy) || kinds.contains(&Kind::Role);
+    kinds.extend(Kind::documents().filter(|kind| declaration.scope.owns_kind(*kind)));
+    let context = |subject: &str| CommandError::context(format!("Error reading {subject}"));
+
+    if kinds.contains(&Kind::Policy) || kinds.contains(&Kind::Role) {
+        match reader.acls() {
+            // ACLs are disabled, so there are none.
+            Err(ClientError::Status { status: 401, .. }) if !declares_acls => {}
+            result => result.map_err(context("policies and roles"))?,
+        }
+    }
+    if kinds.contains(&Kind::Node) {
+        reader.nodes().map_err(context("external nodes"))?;
+    }
+    if kinds.contains(&Kind::Query) {
+        reader.queries().map_err(context("prepared queries"))?;
+    }
+    // Entries of any kind may forbid the change of another.
+    if kinds.iter().any(|kind| matches!(kind, Kind::Entry(_))) {
+        mesh::Kind::ALL.iter().try_for_each(|kind| reader.entries(*kind)).map_err(context("config entries"))?;
+    }
+    for prefix in declaration.scope.prefixes() {
+        reader.keys(prefix).map_err(context(&format!("the keys under {prefix:?}")))?;
+    }
+
+    let is_prunable_acl = |stored: &Stored| {
+        matches!(stored.object.kind, Kind::Policy | Kind::Role)
+            && stored.protection.is_none()
+            && reader.is_surplus(&stored.object)
+    };
+    if prunes && reader.cluster.objects.values().any(is_prunable_acl) {
+        reader
+            .users()
+            .map_err(context("the tokens and binding rules of all datacenters, which may use what -prune deletes"))?;
+    }
+    Ok(reader.cluster)
+}
+
+struct Reader<'a> {
+    connection: &'a Connection,
+    declaration: &'a Declaration,
+    cluster: Cluster,
+}
+
+impl Reader<'_> {
+    /// Whether the directory owns an object without declaring it.
+    fn is_surplus(&self, object: &Object) -> bool {
+        self.declaration.scope.owns(object.kind, &object.name) && !self.declaration.objects.contains_key(&object.id())
+    }
+
+    fn add(&mut self, stored: Stored) {
+        self.cluster.objects.insert(stored.object.id(), stored);
+    }
+
+    /// The rows of one kind. A list that the token may not read at all is a filtered one.
+    fn list(&mut self, kind: Kind, request: Request) -> Result<Vec<Value>, ClientError> {
+        let (rows, is_filtered) = match self.connection.read(kind, request)?.success() {
+            Err(error) if error.missing_rule().is_some() => (Vec::new(), true),
+            response => response.and_then(|response| Ok((rows(&response)?, response.is_filtered())))?,
+        };
+        if is_filtered || self.connection.is_denied_anonymously {
+            self.cluster.filtered_kinds.insert(kind);
+        }
+        Ok(rows)
+    }
+
+    fn acls(&mut self) -> Result<(), ClientError> {
+        let listed = self.list(Kind::Policy, Request::get("/v1/acl/policies"))?;
+        let progress = Progress::counted("reading policies", listed.len());
+        for row in listed {
+            let stored = self.policy(&row)?;
+            self.add(stored);
+            progress.inc(1);
+        }
+        progress.finish();
+
+        for row in self.list(Kind::Role, Request::get("/v1/acl/roles"))? {
+            self.add(Stored::new(Object::definition(Kind::Role, row.clone()), &row, None));
+        }
+        Ok(())
+    }
+
+    /// The list lacks the rules. They are read only if they matter, and the hash does not tell them.
+    fn policy(&self, row: &Value) -> Result<Stored, ClientError> {
+        let listed = Object::definition(Kind::Policy, row.clone());
+        if text(&row["ID"]).parse().is_ok_and(AclPolicy::is_built_in) {
+            return Ok(Stored::new(listed, row, Some(Protection::BuiltIn)));
+        }
+        match self.declaration.objects.get(&listed.id()).map(|declared| &declared.object) {
+            Some(declared) if hash(declared).as_ref() == Some(&row["Hash"]) => {
+                Ok(Stored::new(declared.clone(), row, None))
+            }
+            None if !self.is_surplus(&listed) => Ok(Stored::new(listed, row, None)),
+            _ => {
+                let request = Request::get(&definition_path(Kind::Policy, text(&row["ID"])));
+                let row: Value = self.connection.read(Kind::Policy, request)?.success()?.json()?;
+                Ok(Stored::new(Object::definition(Kind::Policy, row.clone()), &row, None))
+            }
+        }
+    }
+
+    fn nodes(&mut self) -> Result<(), ClientError> {
+        let request = Request::get("/v1/internal/ui/nodes").query("filter", r#"Meta["external-node"] == "true""#);
+        for row in self.list(Kind::Node, request)? {
+            let object = Object::node(ExternalNode::from_dump(&row).map_err(undecodable)?);
+            // Deleting a node would delete its hidden services too.
+            let may_hide = self.cluster.filtered_kinds.contains(&Kind::Node) && self.is_surplus(&object);
+            let has_hidden =
+                may_hide && self.connection.node(&object.name)?.is_some_and(|(_, is_filtered)| is_filtered);
+            self.add_node(object, has_hidden);
+        }
+
+        // A new name may be that of an agent.
+        for (id, declared) in self.declaration.objects.iter().filter(|(_, declared)| declared.object.kind == Kind::Node)
+        {
+            if !self.cluster.objects.contains_key(id)
+                && let Some((node, has_hidden)) = self.connection.node(&declared.object.name)?
+            {
+                self.add_node(Object::node(node), has_hidden);
+            }
+        }
+        Ok(())
+    }
+
+    fn add_node(&mut self, object: Object, has_hidden: bool) {
+        let protection = object.as_node().and_then(|node| match node {
+            _ if !node.is_external() => Some(Protection::NotExternal),
+            _ if node.has_external_source() => Some(Protection::ExternalSource),
+            _ if node.has_secrets() => Some(Protection::Secret),
+            _ => has_hidden.then_some(Protection::HiddenServices),
+        });
+        self.add(Stored::new(object, &Value::Null, protection));
+    }
+
+    fn queries(&mut self) -> Result<(), ClientError> {
+        for row in self.list(Kind::Query, Request::get("/v1/query"))? {
+            let is_private = row["Name"] == "" || row["Token"] != "" || row["Session"] != "";
+            let object = Object::definition(Kind::Query, row.clone());
+            self.add(Stored::new(object, &row, is_private.then_some(Protection::PrivateQuery)));
+        }
+        Ok(())
+    }
+
+    fn entries(&mut self, kind: mesh::Kind) -> Result<(), ClientError> {
+        for row in self.list(Kind::Entry(kind), Request::get("/v1/config/").name(kind.as_str()))? {
+            let (entry, _newer_fields) = ConfigEntry::decode_known(&row).map_err(undecodable)?;
+            let sources = row["Sources"].as_array().into_iter().flatten().map(|source| &source["LegacyMeta"]);
+            let protection = if sources.chain([&row["Meta"]]).any(|meta| meta.get(EXTERNAL_SOURCE_KEY).is_some()) {
+                Some(Protection::ExternalSource)
+            } else {
+                (kind == mesh::Kind::InlineCertificate).then_some(Protection::Secret)
+            };
+            self.add(Stored::new(Object::entry(entry), &row, protection));
+        }
+        Ok(())
+    }
+
+    fn keys(&mut self, prefix: &str) -> Result<(), ClientError> {
+        let client = &self.connection.client;
+        let response = self.connection.read(Kind::Key, Request::get("/v1/kv/").key(prefix).query("recurse", ""))?;
+        let is_filtered = response.is_filtered();
+        let pairs: Vec<Pair> = if response.is_missing_key() { Vec::new() } else { rows(&response.success()?)? };
+        if is_filtered || client.block_on(client.hidden_rows(false, &[("key", prefix)])) != HiddenRows::None {
+            self.cluster.filtered_prefixes.insert(prefix.to_owned(), pairs.is_empty());
+        }
+        stored_keys(pairs).for_each(|stored| self.add(stored));
+        Ok(())
+    }
+
+    fn users(&mut self) -> Result<(), ClientError> {
+        let client = &self.connection.client;
+        for datacenter in client.get::<Vec<String>>("/v1/catalog/datacenters", &[])? {
+            let query = [("dc", datacenter.clone()), ("consistent", String::new())];
+            let list = |path| rows::<Value>(&client.send_ok(Request::get(path).queries(query.clone()))?);
+            for token in list("/v1/acl/tokens")? {
+                let label = format!("the token {} in {datacenter}", text(&token["AccessorID"]));
+                for (kind, links) in [(Kind::Policy, "Policies"), (Kind::Role, "Roles")] {
+                    let names =
+                        token[links].as_array().into_iter().flatten().map(|link| text(&link["Name"]).to_owned());
+                    self.cluster.users.extend(names.map(|name| User { label: label.clone(), kind, name }));
+                }
+            }
+
+            for rule in list("/v1/acl/binding-rules")? {
+                let kind = match text(&rule["BindType"]) {
+                    "policy" => Kind::Policy,
+                    "role" => Kind::Role,
+                    _ => continue,
+                };
+                let label = format!("the binding rule {} in {datacenter}", text(&rule["ID"]));
+                self.cluster.users.push(User { label, kind, name: text(&rule["BindName"]).to_owned() });
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Marks the keys of programs: those of locks and semaphores, and all below the folder of a locked key.
+pub(super) fn stored_keys(pairs: Vec<Pair>) -> impl Iterator<Item = Stored> {
+    let locked = pairs.iter().filter(|pair| pair.session.is_some());
+    let folders = BTreeSet::from_iter(locked.filter_map(|pair| Some(pair.key.rsplit_once('/')?.0.to_owned())));
+
+    pairs.into_iter().map(move |Pair { key, value, flags, session, modify_index, .. }| {
+        let is_in_folder = key.match_indices('/').any(|(end, _)| folders.contains(&key[..end]));
+        let protection = match session {
+            Some(_) => Some(Protection::Locked),
+            None => (is_in_folder || matches!(flags, LOCK_FLAGS | SEMAPHORE_FLAGS)).then_some(Protection::Program),
+        };
+        Stored {
+            object: Object::key(key, value.unwrap_or_default()),
+            uuid: String::new(),
+            modify_index,
+            flags,
+            protection,
+        }
+    })
+}
+
+/// The hash that the servers show for a policy.
+fn hash(policy: &Object) -> Option<Value> {
+    let super::object::Content::Definition(fields) = &policy.content else { return None };
+    Some(policies::normalize(fields).ok()?["Hash"].take())
+}
+
+/// Go writes an empty list as null.
+fn rows<T: DeserializeOwned>(response: &Response) -> Result<Vec<T>, ClientError> {
+    Ok(response.json::<Option<_>>()?.unwrap_or_default())
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+fn undecodable(cause: impl Display) -> ClientError {
+    ClientError::Decode { address: "the agent".to_owned(), cause: cause.to_string() }
+}

@@ -1,0 +1,214 @@
+//! Decodes and validates the document of one file, with the code that the servers use for a request.
+
+use super::node::ExternalNode;
+use super::object::{GRANTS, Kind, Object};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use lictor_api::call::Reply;
+use lictor_api::http::acl::{policies, roles};
+use lictor_api::http::mesh::entries;
+use lictor_api::http::prepared;
+use lictor_base::json::{self, BadField, same};
+use lictor_base::nearest::nearest;
+use lictor_catalog::mesh::{ConfigEntry, DecodeError};
+use lictor_config::ConfigError;
+use lictor_config::encoding::{self, EncodingError};
+use lictor_config::file::{self, DocumentError};
+use serde_json::{Map, Value};
+
+pub(super) const KEYS: &str = "keys";
+pub(super) const SCOPE: &str = "scope";
+
+/// The content of one file.
+pub(super) enum Document {
+    Object(Object),
+    Keys {
+        prefix: String,
+        /// The rest of each name, and its value in base64.
+        values: Vec<(String, String)>,
+        directory: Option<String>,
+    },
+    /// Patterns.
+    Scope(Vec<String>),
+}
+
+/// Why a file is no valid document. No message has the value of a key.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum InvalidDocument {
+    #[error(transparent)]
+    Encoding(#[from] EncodingError),
+    #[error(transparent)]
+    Syntax(#[from] DocumentError),
+    #[error(transparent)]
+    Field(#[from] BadField),
+    #[error("{}", .0.to_string().trim_end())]
+    Entry(#[from] DecodeError),
+    #[error(transparent)]
+    Definition(#[from] Box<ConfigError>),
+    /// In the words of the servers.
+    #[error("{0}")]
+    Refused(String),
+    #[error("it has no Kind; every .hcl and .json file must be a document, or lie in the Directory of a keys document")]
+    NoKind,
+    #[error("unknown {what} {name:?}{}", .near.map(|near| format!("; did you mean {near:?}?")).unwrap_or_default())]
+    Unknown { what: &'static str, name: String, near: Option<&'static str> },
+    #[error("{0} is written twice, in two spellings; leave one out")]
+    Twice(String),
+    #[error("it needs {0}")]
+    Missing(&'static str),
+    #[error("{0} is not supported here; leave it out")]
+    Unsupported(String),
+    #[error("{0} is declared twice; give each its own ID")]
+    Duplicate(String),
+    #[error("the value of {0:?} is no string; write it in quotes")]
+    NotText(String),
+    #[error("the value of {0:?} is no base64")]
+    NotBase64(String),
+}
+
+impl From<Reply> for InvalidDocument {
+    fn from(refusal: Reply) -> Self {
+        let text = String::from_utf8_lossy(&refusal.body);
+        Self::Refused(
+            text.trim_start_matches("Request decode failed: ").trim_start_matches("json: ").trim_end().to_owned(),
+        )
+    }
+}
+
+/// Parses the bytes of a file, as any editor has saved them.
+pub(super) fn parse(bytes: &[u8]) -> Result<Document, InvalidDocument> {
+    // Line ends matter in heredocs, such as the rules of a policy.
+    decode(file::parse_once(&encoding::decode(bytes)?.replace("\r\n", "\n"))?)
+}
+
+pub(super) fn decode(fields: Map<String, Value>) -> Result<Document, InvalidDocument> {
+    let object = json::Object::from(&fields);
+    let word = object.string("Kind")?;
+    let kind = match word.as_str() {
+        "" => return Err(InvalidDocument::NoKind),
+        KEYS => return keys(&object),
+        SCOPE => return scope(&object),
+        word => Kind::documents().find(|kind| kind.as_str() == word),
+    };
+
+    let object = match kind {
+        Some(Kind::Entry(_)) => {
+            let mut entry = ConfigEntry::decode(&Value::Object(fields))?;
+            entries::validate(&mut entry)?;
+            Object::entry(entry)
+        }
+        Some(Kind::Node) => Object::node(ExternalNode::decode(&object)?),
+        Some(kind @ Kind::Policy) => definition(kind, fields, policies::normalize)?,
+        Some(kind @ Kind::Role) => definition(kind, fields, roles::normalize)?,
+        Some(kind @ Kind::Query) => definition(kind, fields, prepared::normalize)?,
+        Some(Kind::Key) | None => {
+            let near = nearest(&word, Kind::documents().map(Kind::as_str).chain([KEYS, SCOPE]));
+            return Err(InvalidDocument::Unknown { what: "Kind", name: word, near });
+        }
+    };
+    Ok(Document::Object(object))
+}
+
+/// A policy, a role or a query.
+fn definition(
+    kind: Kind,
+    mut fields: Map<String, Value>,
+    normalize: fn(&Value) -> Result<Value, Reply>,
+) -> Result<Object, InvalidDocument> {
+    let given = json::Object::from(&fields);
+    if given.string("Name")?.is_empty() {
+        return Err(InvalidDocument::Missing("a Name"));
+    }
+    for name in ["Token", "Session"] {
+        if !given.string(name)?.is_empty() {
+            return Err(InvalidDocument::Unsupported(name.to_owned()));
+        }
+    }
+
+    fields.retain(|name, _| !same(name, "Kind"));
+    let mut body = Value::Object(fields);
+    prepare_blocks(&mut body)?;
+    let object = Object::definition(kind, normalize(&body)?);
+    if object.linked_policies().any(str::is_empty) {
+        return Err(InvalidDocument::Missing("the Name of each of its Policies"));
+    }
+    Ok(object)
+}
+
+/// Refuses fields that are written twice. HCL cannot tell one block from a list of one, so such blocks become lists.
+fn prepare_blocks(value: &mut Value) -> Result<(), InvalidDocument> {
+    let Value::Object(fields) = value else { return Ok(()) };
+    check_spellings(&json::Object::from(&*fields))?;
+    for (name, field) in fields {
+        if field.is_object() && GRANTS.into_iter().chain(["Targets"]).any(|list| same(list, name)) {
+            *field = Value::Array(vec![field.take()]);
+        } else if same(name, "Service") || same(name, "Failover") {
+            prepare_blocks(field)?;
+        }
+    }
+    Ok(())
+}
+
+fn keys(object: &json::Object<'_>) -> Result<Document, InvalidDocument> {
+    check_fields(object, &["Kind", "Prefix", "Values", "Base64", "Directory"])?;
+    if ["Values", "Base64", "Directory"].iter().all(|name| object.get(name).is_none()) {
+        return Err(InvalidDocument::Missing("Values, Base64 or a Directory"));
+    }
+
+    let mut values = Vec::new();
+    for field in ["Values", "Base64"] {
+        for (name, value) in object.object(field)?.iter().flat_map(json::Object::iter) {
+            // A number would lose its spelling, as in 1.10.
+            let text = value.as_str().ok_or_else(|| InvalidDocument::NotText(name.to_owned()))?;
+            let value = if field == "Values" {
+                STANDARD.encode(text)
+            } else {
+                STANDARD.encode(
+                    encoding::base64(text).map_err(|_quotes_value| InvalidDocument::NotBase64(name.to_owned()))?,
+                )
+            };
+            values.push((name.to_owned(), value));
+        }
+    }
+
+    let directory = object.get("Directory").map(|_| object.string("Directory")).transpose()?;
+    Ok(Document::Keys { prefix: object.string("Prefix")?, values, directory })
+}
+
+fn scope(object: &json::Object<'_>) -> Result<Document, InvalidDocument> {
+    check_fields(object, &["Kind", "Owns"])?;
+    let patterns = object.strings("Owns")?;
+    if patterns.is_empty() { Err(InvalidDocument::Missing("patterns in Owns")) } else { Ok(Document::Scope(patterns)) }
+}
+
+/// Refuses an object with other fields than these.
+pub(super) fn check_fields(object: &json::Object<'_>, known: &[&'static str]) -> Result<(), InvalidDocument> {
+    match object.iter().find(|(name, _)| !known.iter().any(|field| same(field, name))) {
+        Some((name, _)) => {
+            let near = nearest(name, known.iter().copied());
+            Err(InvalidDocument::Unknown { what: "field", name: name.to_owned(), near })
+        }
+        None => check_spellings(object),
+    }
+}
+
+fn check_spellings(object: &json::Object<'_>) -> Result<(), InvalidDocument> {
+    let mut seen = std::collections::BTreeSet::new();
+    let repeated = object.iter().find(|(name, _)| !seen.insert(name.to_lowercase().replace('_', "")));
+    repeated.map_or(Ok(()), |(name, _)| Err(InvalidDocument::Twice(name.to_owned())))
+}
+
+/// Whether the document of an object declares that very object. Stored ones may break today's rules.
+pub(super) fn is_declarable(object: &Object) -> bool {
+    let Value::Object(fields) = object.document() else { return true };
+    matches!(decode(fields), Ok(Document::Object(decoded)) if decoded.equals(object))
+}
+
+/// The files of `apply`: see [`crate::malformed`].
+#[cfg(feature = "malformed")]
+pub(crate) fn malformed(bytes: &[u8]) -> lictor_base::malformed::Verdict {
+    if let Document::Object(object) = parse(bytes).map_err(|error| error.to_string())? {
+        assert!(is_declarable(&object), "its export gives it back: {}", object.public_document());
+    }
+    Ok(())
+}

@@ -1,0 +1,209 @@
+//! Compares what the files declare with what the cluster stores. This is a pure function.
+
+use super::cluster::{Cluster, Protection, Stored, User};
+use super::files::{Declaration, Declared};
+use super::node::NodeChange;
+use super::object::{Content, Id, Kind, Object};
+use crate::cli::services::configure::SETTINGS;
+use lictor_catalog::mesh::ConfigEntry;
+use lictor_catalog::model::folded;
+use serde_json::json;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+/// What makes the cluster match the files.
+#[derive(Debug, Default)]
+pub(super) struct Plan<'a> {
+    pub(super) steps: Vec<Step<'a>>,
+    /// The number of declared objects without a step.
+    pub(super) unchanged: usize,
+    /// What differs from the files, or may, and stays so.
+    pub(super) remarks: Vec<(&'a Object, String)>,
+    /// The owned objects that pruning skips.
+    pub(super) exempt: Vec<(&'a Object, Protection)>,
+}
+
+/// The change of one object.
+#[derive(Debug)]
+pub(super) enum Step<'a> {
+    Create(Cow<'a, Object>),
+    Update(&'a Stored, Cow<'a, Object>),
+    Delete(&'a Stored),
+}
+
+impl Step<'_> {
+    pub(super) const fn old(&self) -> Option<&Stored> {
+        match self {
+            Self::Create(_) => None,
+            Self::Update(old, _) | Self::Delete(old) => Some(old),
+        }
+    }
+
+    pub(super) fn new_object(&self) -> Option<&Object> {
+        match self {
+            Self::Create(new) | Self::Update(_, new) => Some(new),
+            Self::Delete(_) => None,
+        }
+    }
+
+    /// The object that it writes, or else the one that it deletes.
+    pub(super) fn subject(&self) -> &Object {
+        match self {
+            Self::Create(new) | Self::Update(_, new) => new,
+            Self::Delete(old) => &old.object,
+        }
+    }
+
+    pub(super) fn node_change(&self) -> NodeChange<'_> {
+        NodeChange {
+            old: self.old().and_then(|old| old.object.as_node()),
+            new: self.new_object().and_then(Object::as_node),
+        }
+    }
+}
+
+/// Why there is no plan.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum PlanError {
+    #[error("{}: {label} cannot be changed, because {reason}. Nothing was written.", file.display())]
+    Protected { file: Arc<Path>, label: String, reason: Protection },
+    #[error("{label} cannot be deleted, because {user} uses it. Declare it, or remove that use. Nothing was written.")]
+    InUse { label: String, user: String },
+}
+
+impl<'a> Plan<'a> {
+    /// The steps are not in order yet.
+    pub(super) fn new(declaration: &'a Declaration, cluster: &'a Cluster, prunes: bool) -> Result<Self, PlanError> {
+        let mut plan = Self::default();
+        for (id, Declared { object, file }) in &declaration.objects {
+            let new = with_spelled_links(object, declaration, cluster);
+            let Some(old) = cluster.objects.get(id) else {
+                plan.steps.push(Step::Create(new));
+                continue;
+            };
+
+            let mut remarks = Vec::new();
+            let new = with_omitted(object, &old.object, prunes, &mut remarks).map_or(new, Cow::Owned);
+            plan.remarks.extend(remarks.into_iter().map(|remark| (object, remark)));
+
+            let is_unchanged = new.equals(&old.object);
+            match old.protection {
+                Some(Protection::Locked) if is_unchanged => plan.unchanged += 1,
+                Some(
+                    reason @ (Protection::Locked
+                    | Protection::BuiltIn
+                    | Protection::NotExternal
+                    | Protection::PrivateQuery),
+                ) => {
+                    return Err(PlanError::Protected { file: Arc::clone(file), label: object.label(), reason });
+                }
+                _ if is_unchanged => plan.unchanged += 1,
+                _ => plan.steps.push(Step::Update(old, new)),
+            }
+        }
+
+        let mut surplus = BTreeMap::new();
+        for (id, old) in cluster.objects.iter().filter(|(id, _)| !declaration.objects.contains_key(id)) {
+            if declaration.scope.owns(old.object.kind, &old.object.name) {
+                match old.exemption() {
+                    Some(reason) => plan.exempt.push((&old.object, reason)),
+                    None if prunes => _ = surplus.insert(id, old),
+                    None => plan.remarks.push((&old.object, "not in the files; -prune deletes it".to_owned())),
+                }
+            }
+        }
+        plan.spare_used_acls(&mut surplus, declaration, cluster)?;
+        plan.steps.extend(surplus.into_values().map(Step::Delete));
+        Ok(plan)
+    }
+
+    /// The API deletes a policy or a role silently, although its users then lose their permissions. One in use is an error.
+    /// One that a binding rule may name through a variable stays, since no change of the files could end that use.
+    fn spare_used_acls(
+        &mut self,
+        surplus: &mut BTreeMap<&'a Id, &'a Stored>,
+        declaration: &Declaration,
+        cluster: &Cluster,
+    ) -> Result<(), PlanError> {
+        let (patterns, users): (Vec<&User>, Vec<&User>) =
+            cluster.users.iter().partition(|user| user.name.contains("${"));
+        let mut uses = Vec::from_iter(users.iter().map(|user| (Id::new(user.kind, &user.name), user.label.clone())));
+        let unowned =
+            cluster.objects.iter().filter(|(id, _)| !surplus.contains_key(id) && !declaration.objects.contains_key(id));
+        let remaining =
+            declaration.objects.values().map(|declared| &declared.object).chain(unowned.map(|(_, old)| &old.object));
+        for role in remaining {
+            uses.extend(role.linked_policies().map(|name| (Id::new(Kind::Policy, name), role.label())));
+        }
+        if let Some((old, user)) = uses.into_iter().find_map(|(id, user)| Some((surplus.get(&id)?, user))) {
+            return Err(PlanError::InUse { label: old.object.label(), user });
+        }
+
+        let mut spared = Vec::new();
+        for Stored { object, .. } in surplus.values() {
+            if let Some(rule) =
+                patterns.iter().find(|rule| rule.kind == object.kind && may_expand_to(&rule.name, &object.name))
+            {
+                spared.push((object.id(), &rule.label));
+                spared.extend(object.linked_policies().map(|name| (Id::new(Kind::Policy, name), &rule.label)));
+            }
+        }
+        for (id, rule) in spared {
+            let remark = format!("not in the files, but it stays: {rule} may use it");
+            self.remarks.extend(surplus.remove(&id).map(|old| (&old.object, remark)));
+        }
+        Ok(())
+    }
+}
+
+/// A role whose links are spelled as the policies are, which is how the servers show them. Any other object as it is.
+fn with_spelled_links<'a>(object: &'a Object, declaration: &Declaration, cluster: &Cluster) -> Cow<'a, Object> {
+    let Content::Definition(fields) = &object.content else { return Cow::Borrowed(object) };
+    let links =
+        object.linked_policies().map(|name| json!({"Name": find_policy(name, declaration, cluster).unwrap_or(name)}));
+    let mut fields = fields.clone();
+    fields["Policies"] = links.collect();
+    Cow::Owned(Object::definition(object.kind, fields))
+}
+
+/// The name of a declared or stored policy.
+pub(super) fn find_policy<'a>(name: &str, declaration: &'a Declaration, cluster: &'a Cluster) -> Option<&'a str> {
+    let id = Id::new(Kind::Policy, name);
+    let declared = declaration.objects.get(&id).map(|declared| &declared.object);
+    declared.or_else(|| cluster.objects.get(&id).map(|stored| &stored.object)).map(|policy| policy.name.as_str())
+}
+
+/// A declared object with those parts of the stored one that it does not replace; `None` if it has no such parts.
+fn with_omitted(declared: &Object, stored: &Object, prunes: bool, remarks: &mut Vec<String>) -> Option<Object> {
+    if let Some((declared, stored)) = declared.as_node().zip(stored.as_node()) {
+        return Some(Object::node(declared.applied_to(stored, prunes, remarks)));
+    }
+
+    let ConfigEntry::ServiceDefaults(declared) = &**declared.as_entry()? else { return None };
+    let ConfigEntry::ServiceDefaults(stored) = &**stored.as_entry()? else { return None };
+    let omitted = SETTINGS.iter().filter(|key| !prunes && !declared.meta.contains_key(**key));
+    let mut new = None;
+    for (key, value) in omitted.filter_map(|key| stored.meta.get_key_value(*key)) {
+        remarks.push(format!("its setting {key} = {value:?} is not in the files; -prune removes it"));
+        new.get_or_insert_with(|| declared.clone()).meta.insert(key.clone(), value.clone());
+    }
+    new.map(|defaults| Object::entry(ConfigEntry::ServiceDefaults(defaults)))
+}
+
+/// Whether the `BindName` of a binding rule can result in this name. Each `${…}` stands for any text.
+fn may_expand_to(template: &str, name: &str) -> bool {
+    let template = folded(template);
+    let name = folded(name);
+    let mut parts = template.split("${");
+    let Some(mut rest) = name.strip_prefix(parts.next().unwrap_or_default()) else { return false };
+
+    let mut literals = Vec::from_iter(parts.map(|part| part.split_once('}').map_or("", |(_, literal)| literal)));
+    let last = literals.pop().unwrap_or_default();
+    for literal in literals {
+        let Some((_, after)) = rest.split_once(literal) else { return false };
+        rest = after;
+    }
+    rest.ends_with(last)
+}

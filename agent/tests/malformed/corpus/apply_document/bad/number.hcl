@@ -1,0 +1,3 @@
+Kind = "keys"
+Prefix = "a/"
+Values { version = 1.10 }

@@ -1,0 +1,3 @@
+Kind     = "acl-role"
+Name     = "shop-deployer"
+Policies = [{ Name = "shop-team" }, { Name = "shop-preview" }]

@@ -1,0 +1,2 @@
+Kind = "scope"
+Owns = ["service-*/shop-*", "external-node/shop-*", "prepared-query/shop-*"]

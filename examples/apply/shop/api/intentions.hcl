@@ -1,0 +1,3 @@
+Kind    = "service-intentions"
+Name    = "shop-api"
+Sources = [{ Name = "shop-web", Action = "allow" }]

@@ -1,0 +1,4 @@
+Kind      = "keys"
+Prefix    = "shop/config/"
+Values    = { pool = "8" }
+Directory = "config"

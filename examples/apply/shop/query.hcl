@@ -1,0 +1,7 @@
+Kind = "prepared-query"
+Name = "shop-db-primary"
+
+Service {
+  Service = "shop-db"
+  Tags    = ["primary"]
+}
