@@ -54,6 +54,9 @@ struct Subject {
     name: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     id: String,
+    /// Where an instance or a check is, unless another subject says so.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    node: String,
 }
 
 /// The objects that one request writes or deletes. It is empty if the path says all, as for a reload.
@@ -142,10 +145,15 @@ impl Subjects {
     }
 
     fn add(&mut self, action: Action, kind: &str, name: &str, id: &str) {
+        self.add_on_node(action, kind, name, id, "");
+    }
+
+    fn add_on_node(&mut self, action: Action, kind: &str, name: &str, id: &str, node: &str) {
         if self.subjects.len() == SUBJECTS_MAX {
             *self.omitted.get_or_insert(0) += 1;
         } else {
-            self.subjects.push(Subject { action, kind: truncated(kind), name: truncated(name), id: truncated(id) });
+            let [kind, name, id, node] = [kind, name, id, node].map(truncated);
+            self.subjects.push(Subject { action, kind, name, id, node });
         }
     }
 
@@ -163,13 +171,11 @@ impl Subjects {
 
     fn add_deregistration(&mut self, body: &Value) {
         let node = text(body, "Node");
-        let (kind, id) = match (text(body, "ServiceID"), text(body, "CheckID")) {
-            ("", "") => return self.add(Action::Delete, "node", node, ""),
-            ("", check) => ("check", check),
-            (service, _) => ("service", service),
-        };
-        self.add(Action::Write, "node", node, "");
-        self.add(Action::Delete, kind, "", id);
+        match (text(body, "ServiceID"), text(body, "CheckID")) {
+            ("", "") => self.add(Action::Delete, "node", node, ""),
+            ("", check) => self.add_on_node(Action::Delete, "check", "", check, node),
+            (service, _) => self.add_on_node(Action::Delete, "service", "", service, node),
+        }
     }
 
     /// Adds an operation of a transaction, unless it only reads.
@@ -187,8 +193,10 @@ impl Subjects {
         match table {
             "KV" => self.add(action, if verb == "delete-tree" { "key-prefix" } else { "key" }, text(fields, "Key"), ""),
             "Node" => self.add(action, "node", text(row, "Node"), ""),
-            "Service" => self.add(action, "service", text(row, "Service"), text(row, "ID")),
-            _ => self.add(action, "check", text(row, "Name"), text(row, "CheckID")),
+            "Service" => {
+                self.add_on_node(action, "service", text(row, "Service"), text(row, "ID"), text(fields, "Node"))
+            }
+            _ => self.add_on_node(action, "check", text(row, "Name"), text(row, "CheckID"), text(row, "Node")),
         }
     }
 }

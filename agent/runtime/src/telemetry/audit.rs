@@ -10,6 +10,7 @@ use lictor_api::acl::{Caller, Principal};
 use lictor_api::call::{Call, Method, Reply};
 use lictor_api::http::acl::MISSING_RULE;
 use lictor_api::http::audit::Subjects;
+use lictor_api::http::route::Permission;
 use lictor_api::http::routes;
 use lictor_api::http::wire::rfc3339;
 use lictor_base::escape;
@@ -55,6 +56,17 @@ impl fmt::Debug for Audit {
     }
 }
 
+/// What a response says about a write.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Effect {
+    /// It was applied, or proposed with an unknown outcome.
+    Accepted,
+    /// The client has gone, or the status is 500 or more, which Consul also uses for an invalid request.
+    #[default]
+    Unclear,
+    None,
+}
+
 /// The line of one request.
 #[derive(Default, Serialize)]
 pub(crate) struct Line {
@@ -75,12 +87,11 @@ pub(crate) struct Line {
     /// some of these is 500.
     #[serde(skip)]
     unauthenticated: bool,
-    /// The client has a token, or needs none.
+    /// The client has a token that its route checks, or needs none.
     #[serde(skip)]
-    is_identified: bool,
-    /// The response shows that nothing has changed.
+    has_token: bool,
     #[serde(skip)]
-    has_no_effect: bool,
+    effect: Effect,
 }
 
 impl Line {
@@ -99,7 +110,7 @@ impl Line {
 
     pub(crate) fn identify(&mut self, client: &Caller) {
         self.unauthenticated = self.path == "/v1/acl/login";
-        self.is_identified = client.who != Principal::Anonymous;
+        self.has_token = client.who != Principal::Anonymous;
         self.client = match &client.who {
             Principal::Anyone => "anyone".to_owned(),
             Principal::Anonymous => "anonymous".to_owned(),
@@ -112,8 +123,12 @@ impl Line {
     pub(crate) fn record(&mut self, reply: &Reply) {
         self.status = Some(reply.status);
         self.allowed = reply.header(MISSING_RULE).map(|_| false);
-        // After a status of 500 or more, the outcome may be unknown.
-        self.has_no_effect = (300..500).contains(&reply.status) || reply.body.trim_ascii() == b"false";
+        self.effect = match reply.status {
+            200 if reply.body.trim_ascii() != b"false" => Effect::Accepted,
+            500.. if reply.body.starts_with(b"outcome unknown") => Effect::Accepted,
+            500.. => Effect::Unclear,
+            _ => Effect::None,
+        };
         self.subjects.iter_mut().for_each(|subjects| subjects.complete(reply));
     }
 
@@ -121,9 +136,9 @@ impl Line {
     fn series(&self) -> Option<Series> {
         match self {
             Self { allowed: Some(false), .. } => Some(Series::Denials),
-            Self { has_no_effect: true, .. } => None,
-            Self { is_identified: true, .. } => Some(Series::Changes),
-            _ => Some(Series::Anonymous),
+            Self { effect: Effect::None, .. } => None,
+            Self { effect: Effect::Accepted, has_token: true, .. } => Some(Series::Changes),
+            _ => Some(Series::Other),
         }
     }
 
@@ -170,12 +185,16 @@ impl Audit {
 
     fn line(&self, client: &str, call: &Call) -> Option<Line> {
         let route = if call.method == Method::Get { None } else { routes::lookup(call.method, &call.path) };
-        let subjects = route.and_then(|(route, id)| Subjects::of(route, &id, call));
-        (subjects.is_some() || self.is_synchronous()).then(|| Line::new(client, call, subjects))
+        let subjects = route.as_ref().and_then(|(route, id)| Subjects::of(route, id, call));
+        // If the write is accepted, its token is valid, even if no server names it afterwards.
+        let has_token =
+            !call.secret().is_empty() && route.is_some_and(|(route, _)| route.permission != Permission::Open);
+        (subjects.is_some() || self.is_synchronous()).then(|| Line { has_token, ..Line::new(client, call, subjects) })
     }
 
     pub(crate) fn write(&self, mut line: Line) {
-        let denied = |status| matches!(status, 401 | 403) || (line.unauthenticated && status >= 400);
+        let is_doubtful = line.unauthenticated && line.effect != Effect::Accepted;
+        let denied = |status| matches!(status, 401 | 403) || (is_doubtful && status >= 400);
         line.allowed = line.allowed.or_else(|| line.status.map(|status| !denied(status)));
 
         match &self.sink {

@@ -21,19 +21,19 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Series {
     Changes,
-    /// Changes without a token. Anybody can cause such lines, by a write that has no effect.
-    Anonymous,
+    /// Writes without a token, or without a clear result. Anybody can cause such lines.
+    Other,
     Denials,
 }
 
 impl Series {
-    const ALL: [Self; 3] = [Self::Changes, Self::Anonymous, Self::Denials];
+    const ALL: [Self; 3] = [Self::Changes, Self::Other, Self::Denials];
 
     /// The path of the current file, or of the one that is `age` rotations older.
     fn path(self, directory: &Path, age: usize) -> PathBuf {
         let name = match self {
             Self::Changes => "changes",
-            Self::Anonymous => "anonymous",
+            Self::Other => "other",
             Self::Denials => "denials",
         };
         directory.join(if age == 0 { format!("{name}.json") } else { format!("{name}.{age}.json") })

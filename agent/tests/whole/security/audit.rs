@@ -148,6 +148,9 @@ async fn an_invited_agent_logs_who_has_changed_what_and_nothing_routine() {
     {
         assert_ne!(secure.send_request(&client, token, "PUT", path, json!(1)).await.0, 200);
     }
+    // Any token can cause a 500, so that must not displace changes.
+    assert_eq!(secure.send_request(&client, SECRET, "PUT", "/v1/catalog/register", json!({})).await.0, 500);
+    until("the failure", async || (series(&client, "other").len() == 1).then_some(())).await;
     let accessor = send("GET", "/v1/acl/token/self", Value::Null).await["AccessorID"].take();
 
     let denials =
