@@ -23,7 +23,7 @@ fn compare(path: &str, old: Option<&Value>, new: Option<&Value>, lines: &mut Vec
     } else if let Some((old, new)) = old.and_then(Value::as_str).zip(new.and_then(Value::as_str))
         && (old.contains('\n') || new.contains('\n'))
     {
-        lines.extend(changed_lines(old, new).map(|line| format!("{name}: {line}")));
+        lines.extend(changed_lines(old, new).iter().map(|line| format!("{name}: {line}")));
     } else {
         let [old, new] = [old, new].map(|value| value.map_or_else(|| "none".to_owned(), Value::to_string));
         lines.push(format!("{name}: {old} -> {new}"));
@@ -49,14 +49,11 @@ fn children<'a>(path: &str, value: &'a Value) -> Option<BTreeMap<String, &'a Val
 }
 
 /// The lines of two texts between their common beginning and their common end.
-fn changed_lines<'a>(old: &'a str, new: &'a str) -> impl Iterator<Item = String> {
+fn changed_lines(old: &str, new: &str) -> Vec<String> {
     let [old, new] = [old, new].map(|text| Vec::from_iter(text.split('\n')));
     let start = old.iter().zip(&new).take_while(|(old, new)| old == new).count();
     let end = old[start..].iter().rev().zip(new[start..].iter().rev()).take_while(|(old, new)| old == new).count();
 
-    let marked = |(mark, lines): (char, Vec<&'a str>)| {
-        let count = lines.len() - end;
-        lines.into_iter().take(count).skip(start).map(move |line| format!("{mark} {line}"))
-    };
-    Vec::from_iter([('-', old), ('+', new)].into_iter().flat_map(marked)).into_iter()
+    let removed = old[start..old.len() - end].iter().map(|line| format!("- {line}"));
+    removed.chain(new[start..new.len() - end].iter().map(|line| format!("+ {line}"))).collect()
 }

@@ -38,7 +38,9 @@ pub(super) enum InvalidDocument {
     #[error(transparent)]
     Encoding(#[from] EncodingError),
     #[error(transparent)]
-    Syntax(#[from] DocumentError),
+    Syntax(DocumentError),
+    #[error("At {line}:{column}: this is no value; write a text in quotes")]
+    BareWord { line: usize, column: usize },
     #[error(transparent)]
     Field(#[from] BadField),
     #[error("{}", .0.to_string().trim_end())]
@@ -64,6 +66,18 @@ pub(super) enum InvalidDocument {
     NotText(String),
     #[error("the value of {0:?} is no base64")]
     NotBase64(String),
+}
+
+impl From<DocumentError> for InvalidDocument {
+    fn from(error: DocumentError) -> Self {
+        match error {
+            // The parser quotes the word, which may be the value of a key.
+            DocumentError::Syntax { line, column, message } if message.contains("a text is written") => {
+                Self::BareWord { line, column }
+            }
+            error => Self::Syntax(error),
+        }
+    }
 }
 
 impl From<Reply> for InvalidDocument {

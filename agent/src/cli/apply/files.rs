@@ -10,6 +10,7 @@ use lictor_base::cause::cause;
 use lictor_base::{escape, input};
 use lictor_config::Format;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -61,6 +62,8 @@ enum Problem {
     EmptyDirectory(String),
     #[error("it lies in a Directory, whose files are values; move the values into a directory of their own")]
     InDirectory,
+    #[error("its Directory {0:?} is hidden, or lies outside the paths that are applied; move it below the document")]
+    OuterDirectory(String),
     #[error("its Directory: {0}")]
     Directory(Box<FileError>),
     #[error("it is no regular file")]
@@ -111,7 +114,8 @@ impl From<FileError> for FileErrors {
 }
 
 pub(super) fn read(paths: &[PathBuf]) -> Result<Declaration, FileErrors> {
-    let mut reader = Reader::default();
+    let roots = paths.iter().map(|path| real_path(&if path.is_dir() { path.clone() } else { beside(path, ".") }));
+    let mut reader = Reader { roots: roots.collect(), ..Reader::default() };
     let mut errors = Vec::new();
     for (file, document) in reader.documents(paths)? {
         let file = Arc::from(file);
@@ -137,6 +141,8 @@ type ParsedFile = (PathBuf, Result<Document, Problem>);
 #[derive(Default)]
 struct Reader {
     declaration: Declaration,
+    /// The directories that are applied.
+    roots: Vec<PathBuf>,
     /// Bytes read so far.
     size: usize,
 }
@@ -195,12 +201,7 @@ impl Reader {
             Document::Keys { prefix, mut values, directory } => {
                 let prefix = self.declaration.scope.add_prefix(&prefix)?;
                 if let Some(directory) = directory {
-                    let files =
-                        self.values(&beside(file, &directory)).map_err(|error| Problem::Directory(Box::new(error)))?;
-                    if files.is_empty() {
-                        return Err(Problem::EmptyDirectory(directory));
-                    }
-                    values.extend(files);
+                    values.extend(self.directory(&beside(file, &directory), directory)?);
                 }
                 values.into_iter().try_for_each(|(rest, value)| self.declare(file, key(prefix, &rest, value)?))
             }
@@ -210,6 +211,17 @@ impl Reader {
     fn declare(&mut self, file: &Arc<Path>, object: Object) -> Result<(), Problem> {
         let earlier = self.declaration.objects.insert(object.id(), Declared { object, file: Arc::clone(file) });
         earlier.map_or(Ok(()), |earlier| Err(Problem::Duplicate(earlier.object.label(), earlier.file)))
+    }
+
+    /// The values in a `Directory`. A document must not publish other files of the machine that applies it.
+    fn directory(&mut self, path: &Path, written: String) -> Result<Vec<(String, String)>, Problem> {
+        let real = real_path(path);
+        let is_below = |root: &PathBuf| real.strip_prefix(root).is_ok_and(|rest| !rest.iter().any(is_hidden));
+        if path.exists() && !self.roots.iter().any(is_below) {
+            return Err(Problem::OuterDirectory(written));
+        }
+        let values = self.values(path).map_err(|error| Problem::Directory(Box::new(error)))?;
+        if values.is_empty() { Err(Problem::EmptyDirectory(written)) } else { Ok(values) }
     }
 
     /// The files of a `Directory`: each relative path, and its content in base64.
@@ -260,17 +272,16 @@ fn document_files(path: &Path) -> Result<Vec<PathBuf>, FileError> {
 
 /// All but the directories and what has a hidden name.
 fn walk(walker: WalkDir, root: &Path) -> Result<Vec<DirEntry>, FileError> {
-    let is_hidden =
-        |path: &Path| path != root && path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
+    let is_skipped = |path: &Path| path != root && path.file_name().is_some_and(is_hidden);
     let mut files = Vec::new();
-    for (count, entry) in walker.into_iter().filter_entry(|entry| !is_hidden(entry.path())).enumerate() {
+    for (count, entry) in walker.into_iter().filter_entry(|entry| !is_skipped(entry.path())).enumerate() {
         match entry {
             _ if count > ENTRIES_MAX => return Err(Problem::TooMany.at(root)),
             Ok(entry) if entry.depth() > DEPTH_MAX + 1 => return Err(Problem::TooDeep.at(entry.path())),
             Ok(entry) if entry.file_type().is_dir() => {}
             Ok(entry) => files.push(entry),
             // Editors lock a file with a broken link.
-            Err(error) if error.path().is_some_and(is_hidden) => {}
+            Err(error) if error.path().is_some_and(is_skipped) => {}
             Err(error) => {
                 let path = error.path().unwrap_or(root).to_owned();
                 return Err(error.into_io_error().map_or(Problem::TooDeep, Problem::Read).at(&path));
@@ -278,6 +289,10 @@ fn walk(walker: WalkDir, root: &Path) -> Result<Vec<DirEntry>, FileError> {
         }
     }
     Ok(files)
+}
+
+fn is_hidden(name: &OsStr) -> bool {
+    name.as_encoded_bytes().starts_with(b".")
 }
 
 /// A path that is relative to a document. It has no final slash, which would follow a link.

@@ -141,6 +141,11 @@ impl ExternalNode {
             }
         }
 
+        for check in stored.checks_of("").filter(|check| !prunes && !self.checks.contains_key(&check.id.folded())) {
+            remarks.push(format!("its check {:?} is not in the files; -prune deletes it", &*check.id));
+            new.checks.insert(check.id.folded(), check.clone());
+        }
+
         for (id, check) in &mut new.checks {
             let Some(stored) = stored.checks.get(id).filter(|stored| !is_same_check(stored, check)) else { continue };
             if is_same_check(stored, &without_secrets(check)) {

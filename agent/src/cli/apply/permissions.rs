@@ -46,7 +46,7 @@ pub(super) fn missing(
     let mut rules =
         denied(client, plan.steps.iter().flat_map(|step| needs(step, Access::Write)).collect()).map_err(context())?;
 
-    // Whoever may write an object may read it, except that an instance is hidden with its node.
+    // A token that may write an object may read it, except that an instance is hidden with its node.
     let is_doubtful = |step: &&Step<'_>| {
         step.subject().kind == Kind::Node
             || (!rules.is_empty() && needs(step, Access::Write).iter().any(|rule| rules.contains(rule)))

@@ -69,6 +69,8 @@ impl Step<'_> {
 pub(super) enum PlanError {
     #[error("{}: {label} cannot be changed, because {reason}. Nothing was written.", file.display())]
     Protected { file: Arc<Path>, label: String, reason: Protection },
+    #[error("{}: it would replace {label}, which is outside the scope. Nothing was written.", file.display())]
+    Unowned { file: Arc<Path>, label: String },
     #[error("{label} cannot be deleted, because {user} uses it. Declare it, or remove that use. Nothing was written.")]
     InUse { label: String, user: String },
 }
@@ -83,6 +85,11 @@ impl<'a> Plan<'a> {
                 plan.steps.push(Step::Create(new));
                 continue;
             };
+
+            // Names are unique regardless of case, but patterns distinguish it.
+            if declaration.scope.has_patterns() && !declaration.scope.owns(object.kind, &old.object.name) {
+                return Err(PlanError::Unowned { file: Arc::clone(file), label: old.object.label() });
+            }
 
             let mut remarks = Vec::new();
             let new = with_omitted(object, &old.object, prunes, &mut remarks).map_or(new, Cow::Owned);

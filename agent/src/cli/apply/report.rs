@@ -160,7 +160,10 @@ impl<'a> Report<'a> {
             text += &format!("{heading}: {}\n", counted(changes.len(), "change"));
             text.extend(changes.iter().map(|change| format!("  {} {}\n", change.mark(), change.row.label)));
         }
-        Output::stderr_line(text + "Nothing was rolled back. Run the command again to continue.", 1)
+        Output::stderr_line(
+            text + "Nothing was rolled back. Run the command again to continue; the rest has another digest.",
+            1,
+        )
     }
 
     fn table(&self) -> String {

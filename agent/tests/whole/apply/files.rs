@@ -54,6 +54,8 @@ fn each_mistake_is_named_with_its_file_before_a_connection_is_made() {
         (in_directory("misspelt"), "misspelt"),
         (in_directory("empty"), "has no files"),
         (in_directory("links"), "symbolic link"),
+        (in_directory("../outside"), "outside the paths"),
+        (in_directory(".git"), "is hidden"),
         (in_directory("."), "directory of their own"),
         (json!({"Kind": "acl-polcy", "Name": "a"}), "did you mean \"acl-policy\""),
         (json!({"Kind": "acl-policy", "Name": "a", "Rulez": ""}), "unknown field \"Rulez\""),
@@ -70,6 +72,8 @@ fn each_mistake_is_named_with_its_file_before_a_connection_is_made() {
     let directory = Directory::new(&cluster, "files");
     directory.put("defaults", &defaults("web", "http"));
     directory.put("keys", &keys("a/", ["b"], "1"));
+    directory.write("../outside/token", "hunter2");
+    directory.write(".git/config", "hunter2");
     directory.write("empty/.keep", "");
     directory.write("links/.keep", "");
     symlink("../keys.json", directory.0.join("links/key")).unwrap();
@@ -78,6 +82,8 @@ fn each_mistake_is_named_with_its_file_before_a_connection_is_made() {
         assert_refused(directory.path(), &["wrong.json: ", error]);
     }
 
+    directory.write("wrong.json", "Kind = \"keys\"\nValues { password = hunter2 }");
+    assert_refused(directory.path(), &["wrong.json: At 2:21", "in quotes"]);
     directory.put("wrong", &json!({"Kind": "scope", "Owns": ["service-*/shop-*"]}));
     assert_refused(directory.path(), &["defaults.json: service-defaults/web is outside the scope"]);
     assert_refused(&format!("{}/keys.json", directory.path()), &["takes only directories"]);
