@@ -69,6 +69,17 @@ pub enum Resource {
 }
 
 impl Resource {
+    /// The instances of a service that match a subset's filter, or with `connect` the proxies that lead to them.
+    pub fn instances(service: &str, filter: &str, connect: bool, datacenter: Remote) -> Self {
+        // A terminating gateway applies the filter itself, to the instances behind it.
+        let filter = if connect && !filter.is_empty() {
+            format!(r#"Service.Kind == "terminating-gateway" or ({filter})"#)
+        } else {
+            filter.to_owned()
+        };
+        Self::Instances { service: service.to_owned(), tag: None, filter, connect, datacenter }
+    }
+
     /// The other datacenter that it is read from.
     fn remote(&self) -> Option<&String> {
         match self {
@@ -86,7 +97,7 @@ impl Resource {
     }
 
     /// A request that does not block.
-    pub(crate) fn request(&self) -> Request {
+    pub fn request(&self) -> Request {
         self.local_request().queries(self.remote().map(|name| ("dc", name.clone())))
     }
 
@@ -132,7 +143,7 @@ impl Resource {
     }
 
     /// Decodes a response with the status 200.
-    pub(crate) fn decode(&self, response: &Response, buckets: &mut Buckets) -> Result<Data, ClientError> {
+    pub fn decode(&self, response: &Response, buckets: &mut Buckets) -> Result<Data, ClientError> {
         let extent = if response.is_filtered() { Extent::Partial } else { Extent::Whole };
         Ok(match self {
             Self::Registration(_) => {

@@ -346,13 +346,7 @@ impl<'a> Assembly<'a> {
         connect: bool,
         datacenter: Remote,
     ) -> Result<Instances, AssemblyError> {
-        // A terminating gateway applies the filter itself, to the instances behind it.
-        let filter = if connect && !filter.is_empty() {
-            format!(r#"Service.Kind == "terminating-gateway" or ({filter})"#)
-        } else {
-            filter.to_owned()
-        };
-        let resource = Resource::Instances { service: service.to_owned(), tag: None, filter, connect, datacenter };
+        let resource = Resource::instances(service, filter, connect, datacenter);
         let instances = read!(self, resource, Instances);
         Ok(self.optional(instances)?.unwrap_or_default())
     }

@@ -1,4 +1,4 @@
-//! `doctor`: finds out why the agent on this machine does not work, or why a service's name does not resolve.
+//! `doctor`: finds out why the agent on this machine does not work, or why calls to a service fail.
 //!
 //! A running agent knows its own conditions, so [`agent`] asks it. [`machine`] examines what an agent would start with, and
 //! needs none. [`service`] follows one service from its registration to DNS. Nothing is changed.
@@ -6,15 +6,18 @@
 //! `run` first queries the agent, and `target` determines whether it runs on this machine. `datacenters` and
 //! `duplicates` look for problems that the agent's conditions do not show. For a service, `name` parses the argument,
 //! `ports` tries the registered ports, `resolution` compares the responses of `dns` with the catalog, and `related`
-//! selects the findings about the cluster that may explain the failure.
+//! selects the findings about the cluster that may explain the failure. In the mesh, `chain` follows a call to the
+//! proxies, and `intentions` judges its caller.
 //!
 //! Each step adds to one `Report` (`report`), which also records what could not be examined and determines the exit
 //! code.
 
 mod agent;
+mod chain;
 mod datacenters;
 mod dns;
 mod duplicates;
+mod intentions;
 mod machine;
 mod name;
 mod ports;
@@ -28,7 +31,7 @@ use super::client::{self, Client, ClientError, Options};
 use super::format::{self, Format};
 use super::os::fs::installed_config_dir;
 use super::verb::{CommandError, Environment, Output};
-use crate::cli::args::text;
+use crate::cli::args::{flag_value, selector, text};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
 use lictor_config::{AgentArgs, HttpAddr, Resolved, flags};
@@ -45,7 +48,9 @@ pub(crate) fn arguments(command: Command) -> Command {
         command.after_help(AFTER_HELP).args(agent_flags()).args([
             Arg::new("service")
                 .value_name("SERVICE")
-                .help("Explain why this service, or this name in DNS, does not resolve"),
+                .help("Explain why this service, or this name in DNS, does not resolve or cannot be called"),
+            selector("from", "CALLER", "Also examine the calls from this service, and their intentions")
+                .requires("service"),
             text("dns-addr", "IP:PORT", "The agent's DNS address, if it cannot be found out")
                 .value_parser(clap::value_parser!(SocketAddr)),
             format::flag(),
@@ -107,7 +112,8 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         if responds {
             let dns = dns::Listener::find(&target, config.as_ref(), matches.get_one("dns-addr").copied());
             let access = service::Access { has_catalog, may_have_acls: target.may_have_acls() };
-            report = service::examine(&client, name, dns, access, report);
+            let caller = flag_value(matches, "from");
+            report = service::examine(&client, name, caller.as_deref(), dns, access, report);
         } else {
             report.unexamined(format!("The service {name}: the agent cannot be queried."));
         }

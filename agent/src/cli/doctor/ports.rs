@@ -1,6 +1,7 @@
-//! Finds the instances whose checks pass although nothing listens on the port that they have registered.
+//! Finds the instances and proxies whose checks pass although their registered port accepts no connection.
 
-use super::report::{Finding, cause_lines};
+use super::report::{Finding, Report, cause_lines};
+use lictor_base::cause::cause;
 use lictor_client::rows::HealthEntry;
 use std::io::ErrorKind::ConnectionRefused;
 use std::net::{SocketAddr, TcpStream};
@@ -9,15 +10,48 @@ use std::time::Duration;
 /// Maximum number of instances that are tried.
 const TRIED_MAX: usize = 5;
 const TIMEOUT: Duration = Duration::from_millis(500);
+/// Long enough for one retransmitted SYN, since a timeout at a proxy is a finding.
+const PROXY_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// A loopback address is tried only `on_agents_machine`.
-pub(super) fn closed<'a>(usable: impl Iterator<Item = &'a HealthEntry>, on_agents_machine: bool) -> Option<Finding> {
+fn sample<'a>(
+    usable: impl Iterator<Item = &'a HealthEntry>,
+    on_agents_machine: bool,
+) -> impl Iterator<Item = (&'a HealthEntry, SocketAddr)> {
     // Without a check, nothing claims that the instance works.
     let checked =
         usable.filter(|entry| entry.service.port != 0 && entry.checks.iter().any(|check| !check.service.is_empty()));
     let addresses =
         checked.filter_map(|entry| Some((entry, SocketAddr::new(entry.address().parse().ok()?, entry.service.port))));
-    let tried = addresses.filter(|(_, address)| on_agents_machine || !address.ip().is_loopback()).take(TRIED_MAX);
+    addresses.filter(move |(_, address)| on_agents_machine || !address.ip().is_loopback()).take(TRIED_MAX)
+}
+
+/// An agent's machine must reach the proxies. Any other, such as an operator's, may be outside their network.
+pub(super) fn examine_proxies<'a>(
+    usable: impl Iterator<Item = &'a HealthEntry>,
+    on_agents_machine: bool,
+    report: &mut Report,
+) {
+    let mut lines = Vec::new();
+    for (proxy, address) in sample(usable, on_agents_machine) {
+        let Err(error) = TcpStream::connect_timeout(&address, PROXY_TIMEOUT) else { continue };
+        let name = format!("{} on {}", proxy.service.id, proxy.node.name);
+        let failure = format!("this machine cannot connect to {address}: {}", cause(&error));
+        if on_agents_machine || error.kind() == ConnectionRefused {
+            lines.push(format!("{name} passes its checks, but {failure}"));
+        } else {
+            report.unexamined(format!("The port of {name}: {failure}. Run this command on a caller's machine."));
+        }
+    }
+
+    if !lines.is_empty() {
+        let remedy = "Open the port to the callers in the firewall, or register the address that the proxy listens on.";
+        report.add(Finding::warning("port-closed", "Proxy's port closed", cause_lines(lines), remedy));
+    }
+}
+
+pub(super) fn closed<'a>(usable: impl Iterator<Item = &'a HealthEntry>, on_agents_machine: bool) -> Option<Finding> {
+    let tried = sample(usable, on_agents_machine);
     let lines = Vec::from_iter(tried.filter(|(_, address)| is_closed(*address)).map(|(entry, address)| {
         format!("{} on {} is in DNS, but {address} refuses connections", entry.service.id, entry.node.name)
     }));

@@ -6,7 +6,7 @@ use super::name::{Lookup, NameError};
 use super::report::{Finding, Report, cause_lines};
 use super::resolution::resolve;
 use super::target::Location;
-use super::{datacenters, duplicates, ports, related};
+use super::{chain, datacenters, duplicates, ports, related};
 use crate::cli::client::{self, Client, ClientError};
 use crate::cli::votes::{self, MonitoredCheck};
 use lictor_api::http::wire::WireTrouble;
@@ -77,7 +77,14 @@ impl Catalog {
 }
 
 /// `machine`: what was found about the agent and its cluster. It is shown if it concerns the service.
-pub(super) fn examine(client: &Client, given: &str, mut dns: Listener, access: Access, machine: Report) -> Report {
+pub(super) fn examine(
+    client: &Client,
+    given: &str,
+    caller: Option<&str>,
+    mut dns: Listener,
+    access: Access,
+    machine: Report,
+) -> Report {
     let parse =
         |dns: &Listener| Lookup::parse(given, dns, |name| service_names(client).iter().any(|known| known == name));
     let mut lookup = parse(&dns);
@@ -111,10 +118,10 @@ pub(super) fn examine(client: &Client, given: &str, mut dns: Listener, access: A
         return report;
     }
 
-    let (mut report, mut nodes) = look_up(client, &lookup, &dns, access);
+    let (mut report, mut nodes) = look_up(client, &lookup, caller, &dns, access);
     if report.findings.iter().any(|finding| finding.name == "dns-differs") {
         client.block_on(async { tokio::time::sleep(SETTLE_TIME).await });
-        (report, nodes) = look_up(client, &lookup, &dns, access);
+        (report, nodes) = look_up(client, &lookup, caller, &dns, access);
     }
 
     related::add(machine.findings, &lookup.service, &nodes, &mut report);
@@ -142,7 +149,13 @@ fn examine_votes(client: &Client, name: &str, report: &mut Report) {
 }
 
 /// Also returns the nodes of the instances.
-fn look_up(client: &Client, lookup: &Lookup, dns: &Listener, access: Access) -> (Report, BTreeSet<String>) {
+fn look_up(
+    client: &Client,
+    lookup: &Lookup,
+    caller: Option<&str>,
+    dns: &Listener,
+    access: Access,
+) -> (Report, BTreeSet<String>) {
     let name = &*lookup.service;
     let mut report = Report::default();
     let catalog = match access.has_catalog.then(|| Catalog::read(client, "service", name)) {
@@ -170,8 +183,14 @@ fn look_up(client: &Client, lookup: &Lookup, dns: &Listener, access: Access) -> 
         !is_hidden
     });
 
+    let is_local = dns.location == Location::Local;
     match &catalog {
         Some(catalog) if catalog.instances.is_empty() => {
+            if let Some(chain) = chain::of_service(client, name).ok().filter(chain::is_virtual) {
+                report.notes.push(format!("{name} has no instance, and its calls in the mesh go to other targets."));
+                chain::examine(client, &chain, caller, is_local, &mut report);
+                return (report, BTreeSet::new());
+            }
             report.add(registration(client, name, access));
             // A DNS query would count as that of a caller who needs the service.
             if !name.contains('.') {
@@ -180,7 +199,14 @@ fn look_up(client: &Client, lookup: &Lookup, dns: &Listener, access: Access) -> 
         }
         Some(catalog) => {
             report.findings.extend(checks(catalog, dns.only_passing));
-            examine_connections(client, name, catalog, dns, &mut report);
+            if examine_connections(client, name, catalog, dns, &mut report) {
+                match chain::of_service(client, name) {
+                    Ok(chain) => chain::examine(client, &chain, caller, is_local, &mut report),
+                    Err(error) => report.unexamined(format!("The discovery chain: {error}")),
+                }
+            } else if caller.is_some() {
+                report.notes.push(format!("No proxy of {name} was found, so no intention was checked."));
+            }
             duplicates::examine(client, Some(name), &mut report);
         }
         None => {}
@@ -206,24 +232,29 @@ fn look_up(client: &Client, lookup: &Lookup, dns: &Listener, access: Access) -> 
 }
 
 /// Whether callers can connect to the usable instances: through their proxies, or else at their own ports.
-fn examine_connections(client: &Client, name: &str, catalog: &Catalog, dns: &Listener, report: &mut Report) {
-    if catalog.usable(dns.only_passing).next().is_none() {
-        return;
-    }
-    match Catalog::read(client, "connect", name) {
-        Ok(proxies) if proxies.is_filtered || proxies.usable(false).next().is_some() => {}
-        Ok(proxies) if proxies.instances.is_empty() => {
-            let healthy = catalog.usable(dns.only_passing).filter(|instance| instance.retained.is_none());
-            report.findings.extend(ports::closed(healthy, dns.location == Location::Local));
+/// Returns whether the service has proxies.
+fn examine_connections(client: &Client, name: &str, catalog: &Catalog, dns: &Listener, report: &mut Report) -> bool {
+    let is_up = catalog.usable(dns.only_passing).next().is_some();
+    let proxies = match Catalog::read(client, "connect", name) {
+        Ok(proxies) => proxies,
+        Err(error) => {
+            report.unexamined(format!("The proxies: {error}"));
+            return false;
         }
-        Ok(proxies) => {
-            let lines = proxies.instances.iter().filter_map(|proxy| Some(describe(proxy, obstacle(proxy, false)?)));
-            let cause = cause_lines(lines.take(LISTED_MAX));
-            let remedy = "Callers in the mesh cannot reach the service. Start or repair its proxies.";
-            report.add(Finding::critical("proxies-failing", "No healthy proxy", cause, remedy));
-        }
-        Err(error) => report.unexamined(format!("The proxies: {error}")),
+    };
+
+    if proxies.instances.is_empty() && !proxies.is_filtered {
+        let healthy = catalog.usable(dns.only_passing).filter(|instance| instance.retained.is_none());
+        report.findings.extend(ports::closed(healthy, dns.location == Location::Local));
+        return false;
     }
+    if is_up && !proxies.is_filtered && proxies.usable(false).next().is_none() {
+        let lines = proxies.instances.iter().filter_map(|proxy| Some(describe(proxy, obstacle(proxy, false)?)));
+        let cause = cause_lines(lines.take(LISTED_MAX));
+        let remedy = "Callers in the mesh cannot reach the service. Start or repair its proxies.";
+        report.add(Finding::critical("proxies-failing", "No healthy proxy", cause, remedy));
+    }
+    true
 }
 
 /// Why the catalog has no instance.

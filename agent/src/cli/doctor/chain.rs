@@ -1,0 +1,227 @@
+//! Follows a call in the mesh: through the service's discovery chain to its proxies, and through the intentions.
+
+use super::report::{Finding, Report, cause_lines};
+use super::{intentions, ports};
+use crate::cli::client::{self, Client, ClientError};
+use lictor_catalog::mesh::{Chain, ChainOverrides, ChainResolver, ChainTarget, is_http};
+use lictor_catalog::model::ServiceKind;
+use lictor_client::rows::HealthEntry;
+use lictor_client::{Request, Response};
+use lictor_mesh::{Buckets, Data, Instance, Resource};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A router leads to a splitter, and that to a resolver.
+const DEPTH_MAX: usize = 3;
+
+/// What a proxy finds at one target of a chain.
+enum Availability {
+    /// The proxies that get traffic.
+    Usable(Vec<HealthEntry>),
+    /// With the reason.
+    Empty(String),
+    Unknown(ClientError),
+}
+
+/// Reads a resource as a proxy does, but from any server.
+pub(super) fn read(client: &Client, resource: &Resource) -> Result<Data, ClientError> {
+    resource.decode(&send(client, resource.request())?, &mut Buckets::default())
+}
+
+fn send(client: &Client, request: Request) -> Result<Response, ClientError> {
+    client.send_ok(request.queries([("stale", String::new()), client::NO_CALLER]))
+}
+
+pub(super) fn of_service(client: &Client, name: &str) -> Result<Chain, ClientError> {
+    let resource = Resource::Chain { service: name.to_owned(), overrides: ChainOverrides::default(), datacenter: None };
+    match read(client, &resource)? {
+        Data::Chain(chain) => Ok(Chain::clone(&chain)),
+        _ => Err(ClientError::Invalid("the response is no discovery chain".to_owned())),
+    }
+}
+
+/// Whether config entries send all calls to other services or datacenters, so that the service needs no instance.
+pub(super) fn is_virtual(chain: &Chain) -> bool {
+    let mut targets = resolvers(chain).into_iter().filter_map(|(resolver, _)| chain.targets.get(&resolver.target));
+    !chain.default && targets.all(|target| !is_own(chain, target))
+}
+
+fn is_own(chain: &Chain, target: &ChainTarget) -> bool {
+    target.service.eq_ignore_ascii_case(&chain.service_name) && remote(chain, target).is_none()
+}
+
+fn remote(chain: &Chain, target: &ChainTarget) -> Option<String> {
+    Some(target.datacenter.clone()).filter(|name| !name.is_empty() && *name != chain.datacenter)
+}
+
+/// `caller`: the service whose intentions are checked. `is_local`: whether the agent runs on this machine.
+pub(super) fn examine(client: &Client, chain: &Chain, caller: Option<&str>, is_local: bool, report: &mut Report) {
+    // Every subset of a service that is down is empty too.
+    let is_down = report.findings.iter().any(Finding::is_critical);
+    let mut proxies = BTreeMap::new();
+    let mut services = BTreeSet::new();
+
+    for (resolver, shares) in resolvers(chain) {
+        let Some(target) = chain.targets.get(&resolver.target) else { continue };
+        match first_usable(client, chain, resolver, report) {
+            Ok(Some((used, usable))) => {
+                services.insert(&*used.service);
+                if remote(chain, used).is_none() {
+                    let key = |proxy: &HealthEntry| (proxy.node.name.clone(), proxy.service.id.clone());
+                    proxies.extend(usable.into_iter().map(|proxy| (key(&proxy), proxy)));
+                }
+            }
+            Err(reasons) if !(is_down && is_own(chain, target)) => {
+                services.insert(&*target.service);
+                report.add(empty_target(&label(chain, target), &shares, reasons));
+            }
+            _ => _ = services.insert(&*target.service),
+        }
+    }
+
+    ports::examine_proxies(proxies.values(), is_local, report);
+    if let Some(caller) = caller {
+        for service in services {
+            intentions::examine(client, caller, service, is_http(&chain.protocol), report);
+        }
+    }
+}
+
+/// The resolvers that get traffic, each with the shares that lead to it. The only resolver of a chain has none.
+fn resolvers(chain: &Chain) -> Vec<(&ChainResolver, Vec<String>)> {
+    let mut found: BTreeMap<_, (_, Vec<_>)> = BTreeMap::new();
+    let mut pending = vec![(&chain.start_node, Vec::<String>::new())];
+    while let Some((key, path)) = pending.pop() {
+        let Some(node) = chain.nodes.get(key) else { continue };
+        if let Some(resolver) = &node.resolver {
+            let (_, shares) = found.entry(key).or_insert_with(|| (resolver, Vec::new()));
+            shares.extend((!path.is_empty()).then(|| path.join(" of ")));
+        } else if path.len() < DEPTH_MAX {
+            let entry = node.name.trim_end_matches(".default");
+            for (number, route) in (1..).zip(&node.routes) {
+                let name = if number == node.routes.len() { "no route".to_owned() } else { format!("route {number}") };
+                let share = format!("the requests that match {name} in the service-router {entry:?}");
+                pending.push((&route.next_node, vec![share]));
+            }
+            for split in node.splits.iter().filter(|split| split.weight.0 > 0) {
+                let share = format!("{} % (service-splitter {entry:?})", f64::from(split.weight.0) / 100.0);
+                let whole = path.first().map_or("the requests", String::as_str);
+                pending.push((&split.next_node, vec![share, whole.to_owned()]));
+            }
+        }
+    }
+    found.into_values().collect()
+}
+
+/// The target that serves a resolver's calls, with its proxies; `None` if that is unknown. The error says why each
+/// target is empty.
+fn first_usable<'a>(
+    client: &Client,
+    chain: &'a Chain,
+    resolver: &ChainResolver,
+    report: &mut Report,
+) -> Result<Option<(&'a ChainTarget, Vec<HealthEntry>)>, Vec<String>> {
+    let failover = resolver.failover.iter().flat_map(|failover| &failover.targets);
+    let mut reasons = Vec::new();
+    for target in [&resolver.target].into_iter().chain(failover).filter_map(|id| chain.targets.get(id)) {
+        let name = label(chain, target);
+        match availability(client, chain, target).unwrap_or_else(Availability::Unknown) {
+            Availability::Usable(proxies) => {
+                report.notes.extend(reasons.first().map(|reason| format!("Calls fail over to {name}. {reason}.")));
+                return Ok(Some((target, proxies)));
+            }
+            Availability::Empty(reason) => reasons.push(format!("{name}: {reason}")),
+            Availability::Unknown(error) => {
+                report.unexamined(format!("The target {name}: {error}"));
+                return Ok(None);
+            }
+        }
+    }
+    Err(reasons)
+}
+
+fn availability(client: &Client, chain: &Chain, target: &ChainTarget) -> Result<Availability, ClientError> {
+    let look_up = |connect| {
+        let resource = Resource::instances(&target.service, &target.subset.filter, connect, remote(chain, target));
+        select(&send(client, resource.request())?, target, if connect { "proxy" } else { "instance" })
+    };
+    let proxies = look_up(true)?;
+
+    // A terminating gateway passes its checks whatever is behind it.
+    if let Availability::Usable(usable) = &proxies
+        && usable.iter().all(|proxy| proxy.service.kind == ServiceKind::TerminatingGateway.as_str())
+        && let Availability::Empty(reason) = look_up(false)?
+    {
+        return Ok(Availability::Empty(format!("behind its terminating gateway, {reason}")));
+    }
+    Ok(proxies)
+}
+
+/// `noun`: what the response lists.
+fn select(response: &Response, target: &ChainTarget, noun: &str) -> Result<Availability, ClientError> {
+    let entries: Vec<HealthEntry> = response.json()?;
+    let count = entries.len();
+    let instances = response.json::<Vec<HealthEntry>>()?.into_iter().map(|entry| Instance::new(entry, false));
+    let usable = entries
+        .into_iter()
+        .zip(instances)
+        .filter(|(_, instance)| instance.port != 0 && instance.is_usable(target.subset.only_passing));
+    let usable = Vec::from_iter(usable.map(|(entry, _)| entry));
+
+    if !usable.is_empty() {
+        return Ok(Availability::Usable(usable));
+    }
+    if response.is_filtered() {
+        return Err(ClientError::Invalid("the token needs service:read on it, and node:read on its nodes".to_owned()));
+    }
+
+    let ChainTarget { service, subset, .. } = target;
+    let filter = format!("the filter `{}` of the service-resolver {service:?}", subset.filter);
+    Ok(Availability::Empty(match (count, subset.filter.is_empty()) {
+        (0, true) => format!("no {noun} is registered"),
+        (0, false) => format!("no {noun} matches {filter}"),
+        (_, true) => format!("no {noun} is healthy, of {count}"),
+        (_, false) => format!("no {noun} is healthy, of {count} that match {filter}"),
+    }))
+}
+
+/// `[SUBSET.]SERVICE[@DC]`
+fn label(chain: &Chain, target: &ChainTarget) -> String {
+    let subset = if target.service_subset.is_empty() { String::new() } else { format!("{}.", target.service_subset) };
+    let datacenter = remote(chain, target).map(|name| format!("@{name}")).unwrap_or_default();
+    format!("{subset}{}{datacenter}", target.service)
+}
+
+fn empty_target(name: &str, shares: &[String], reasons: Vec<String>) -> Finding {
+    let new = if shares.is_empty() { Finding::critical } else { Finding::warning };
+    let share = if shares.is_empty() { "all calls".to_owned() } else { shares.join(", and ") };
+    let cause = cause_lines([format!("{name} gets {share}")].into_iter().chain(reasons));
+    let remedy = "Start an instance of the target, correct the filter, or send its share elsewhere. Filters are \
+                  case-sensitive, and apply to the proxies, which inherit the tags and metadata of their services.";
+    new("empty-target", &format!("Calls to {name} reach no instance"), cause, remedy)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn each_target_that_gets_traffic_has_its_shares() {
+        let resolver = |target| json!({"Type": "resolver", "Resolver": {"Target": target}});
+        let split = |weight, next| json!({"Weight": weight, "NextNode": next});
+        let chain = json!({"ServiceName": "api", "StartNode": "router", "Nodes": {
+            "router": {"Name": "api.default.default", "Routes": [{"NextNode": "v2"}, {"NextNode": "splitter"}]},
+            "splitter": {"Name": "api.default.default", "Splits": [split(87.5, "v1"), split(12.5, "v2"), split(0.0, "v3")]},
+            "v1": resolver("v1"), "v2": resolver("v2"), "v3": resolver("v3"),
+        }});
+        let (chain, _): (Chain, _) = lictor_notation::weak::decode(&chain).unwrap();
+
+        let found = resolvers(&chain);
+        assert_eq!(Vec::from_iter(found.iter().map(|(resolver, _)| &*resolver.target)), ["v1", "v2"]);
+        let expected = [
+            r#"12.5 % (service-splitter "api") of the requests that match no route in the service-router "api""#,
+            r#"the requests that match route 1 in the service-router "api""#,
+        ];
+        assert_eq!(found[1].1, expected);
+    }
+}
