@@ -66,13 +66,15 @@ impl Stream {
 
     /// Fails an operation that would wait, if the connection must end.
     fn checked<T>(&mut self, result: Poll<io::Result<T>>, context: &Context<'_>) -> Poll<io::Result<T>> {
-        let (Poll::Pending, Some(link)) = (&result, &self.link) else { return result };
-        if let Err(error) = link.check(self.socket(), context) {
+        if result.is_pending()
+            && let Some(link) = &self.link
+            && let Err(error) = link.check(self.socket(), context)
+        {
             self.was_reset = true;
             self.set_reset_on_close(true);
             return Poll::Ready(Err(error));
         }
-        Poll::Pending
+        result
     }
 
     fn checked_write<T>(&mut self, result: Poll<io::Result<T>>, context: &Context<'_>) -> Poll<io::Result<T>> {

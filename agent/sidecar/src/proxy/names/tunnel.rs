@@ -64,8 +64,12 @@ pub(in crate::proxy) fn respond<'a>(
 }
 
 async fn open(router: &NameRouter, head: &mut request::Parts, owner: &Owner) -> Result<(), Refusal> {
-    let is_supported = head.version != Version::HTTP_2 && router.tunnel.is_none();
-    let (true, Some(upgrade)) = (is_supported, head.extensions.remove::<OnUpgrade>()) else {
+    let upgrade = if head.version != Version::HTTP_2
+        && router.tunnel.is_none()
+        && let Some(upgrade) = head.extensions.remove::<OnUpgrade>()
+    {
+        upgrade
+    } else {
         return Err(Rejection::new(StatusCode::NOT_IMPLEMENTED, "CONNECT needs an HTTP/1 connection of its own").into());
     };
     // hyper would discard the tunnel's first bytes as that body.
