@@ -109,6 +109,7 @@ pub static DECODERS: &[Decoder] = &[
     decoder("http_call", request::call, by_hand, 544, 544),
     decoder("http_json", request::json, by_hand, 64, 1024),
     decoder("http_request_line", text::request_line, by_hand, 16, 64),
+    decoder("http_traffic", request::traffic, by_hand, 1024, 1024),
     decoder("http_transaction", request::transaction, by_hand, 1024, 1024),
     decoder("kubernetes_object", crate::sync::kubernetes::malformed::objects, by_hand, 64, 1024),
     decoder("kv_import", cli::malformed::import, by_hand, 64, 256),

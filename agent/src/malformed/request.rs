@@ -62,6 +62,26 @@ pub(crate) fn transaction(bytes: &[u8]) -> Verdict {
     call(&request)
 }
 
+/// The body of a sidecar's report. The leader subtracts its counts and divides by its window without further checks.
+pub(crate) fn traffic(bytes: &[u8]) -> Verdict {
+    let call = read(&[b"PUT /v1/health/traffic\n\n", bytes].concat())?;
+    let report = match lictor_api::http::traffic::parse(&call) {
+        Ok(report) => report,
+        Err(refusal) => {
+            assert_eq!(refusal.status, 400);
+            return Err(String::from_utf8_lossy(&refusal.body).into_owned());
+        }
+    };
+
+    assert!(report.window_ms > 0);
+    for target in &report.targets {
+        let failures = [target.client_errors, target.server_errors, target.undelivered];
+        assert!(target.calls > 0 && failures.into_iter().try_fold(target.calls, u32::checked_sub).is_some());
+    }
+    assert!(report.denials.iter().all(|denial| denial.calls > 0 && denial.intended <= denial.calls));
+    Ok(())
+}
+
 /// `METHOD target`, headers as `name: value`, an empty line, the body.
 fn read(bytes: &[u8]) -> Result<Call, String> {
     let at = bytes.windows(2).position(|pair| pair == b"\n\n").ok_or("no empty line after the head")?;

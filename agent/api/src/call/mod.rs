@@ -475,6 +475,8 @@ pub enum Composite {
     Votes,
     /// Records or lists the reports of callers, at the leader.
     Reports,
+    /// Records or lists the traffic that sidecars report, at the leader.
+    Traffic,
     /// Reads or changes the bridge to Consul, at the leader.
     Bridge,
     /// Deregisters this instance, also at its agent; at the leader.

@@ -75,7 +75,7 @@ pub struct Subjects {
 impl Subjects {
     /// `id` is the one in the path. `None` for a request that only reads, or that is routine.
     pub fn of(route: &Route, id: &str, call: &Call) -> Option<Self> {
-        if route.only_reads() || route.has(Property::Routine) {
+        if route.only_reads() || route.has(Property::Routine) || route.has(Property::Report) {
             return None;
         }
         let template = route.pattern.template();

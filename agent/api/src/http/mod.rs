@@ -47,6 +47,7 @@ pub mod staleness;
 pub mod status;
 #[cfg(test)]
 mod tests;
+pub mod traffic;
 pub mod txn;
 pub mod ui;
 pub mod usage;

@@ -5,7 +5,7 @@
 pub enum Property {
     /// The method is not GET, but changes nothing: the body is only input.
     OnlyReads,
-    /// A heartbeat, a renewal, a report or a test, which the audit log of changes leaves out.
+    /// A heartbeat, a renewal or a test. The audit log of changes leaves it out, as it does a [`Self::Report`].
     Routine,
     /// A write may be applied twice, so it is sent again if its response is lost.
     Repeatable,
@@ -13,6 +13,8 @@ pub enum Property {
     AnyId,
     /// An overloaded server serves it first. Operators need their routes to end an overload.
     Urgent,
+    /// A newer report follows, so an overloaded server serves it last, and no server holds it.
+    Report,
     /// A request waits until the sessions from before a reboot have ended. A shared port may use the shared node.
     CreatesSession,
     /// The called agent adds the troubles that only it knows, and responds also without a server.

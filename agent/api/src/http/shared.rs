@@ -26,7 +26,7 @@ const AGENT: &str = "/v1/agent/";
 const READS: &str = "/v1/shared/read/";
 const WRITES: &str = "/v1/shared/write/";
 /// Tells the leader at which kind of port a request has arrived.
-const AT_SHARED_PORT: &str = "x-lictor-shared-port";
+pub const AT_SHARED_PORT: &str = "x-lictor-shared-port";
 const HISTORY: &str = "/v1/agent/check/history/{check}";
 
 /// A request that an agent's ordinary port might accept.
@@ -79,7 +79,7 @@ pub fn rewrite(route: &Route, call: &Call) -> Result<Option<Call>, Reply> {
     if route.pattern.template() == HISTORY && !call.params.has("node") {
         return Ok(Some(with_param(call, "node", SHARED_NODE)));
     }
-    if route.has(Property::CreatesSession) {
+    if route.has(Property::CreatesSession) || route.has(Property::Report) {
         return Ok(Some(with_param(call, AT_SHARED_PORT, "")));
     }
     if !route.has(Property::Registration) {

@@ -16,9 +16,9 @@ use crate::forward::{CALL_TIMEOUT, RequestContext};
 use crate::host::{Host, Operation, sleep, unless};
 use lictor_api::acl::Principal;
 use lictor_api::call::Call;
+use lictor_api::http::options;
 use lictor_api::http::properties::Property;
 use lictor_api::http::route::ServedBy;
-use lictor_api::http::{options, reports};
 use lictor_base::time::Instant;
 use lictor_catalog::model::NodeName;
 use lictor_catalog::{Command, Deregister, Outcome};
@@ -204,12 +204,8 @@ pub(crate) async fn write<H: Host>(
     }
 }
 
-pub(crate) fn is_report(request: &RequestContext<'_>) -> bool {
-    request.call.path == reports::PATH && request.operation() != Operation::Read
-}
-
 fn class_of_call(request: &RequestContext<'_>) -> Class {
-    if is_report(request) {
+    if request.route.has(Property::Report) {
         Class::Background
     } else if request.route.has(Property::Urgent) {
         Class::Health

@@ -48,6 +48,7 @@ pub(super) async fn respond<H: Host>(
             return Box::pin(super::removal::remove(host, request, caller, &instance)).await;
         }
         Composite::Reports => return crate::monitors::reports::respond(host, request, caller),
+        Composite::Traffic => return crate::monitors::traffic::respond(host, request, caller),
         Composite::Votes => crate::monitors::leader::list(host, request.call, caller),
         Composite::Proxy { read, required } => proxy(host, request, *read, required).await,
         Composite::Authorization { source, destination } => {

@@ -226,7 +226,7 @@ async fn dispatch<H: Host>(host: &H, request: &RequestContext<'_>) -> Result<Rep
     // The sender repeats a large read outside its batch, and has other sources for one that may be stale. A report is
     // followed by a newer one.
     let is_final = |reason| match reason {
-        Unserved::Busy => request.batched || admission::is_report(request),
+        Unserved::Busy => request.batched || request.route.has(Property::Report),
         _ => blocks_until.is_none() && ["cached", "stale"].iter().any(|mode| request.call.params.has(mode)),
     };
     let attempt = || attempt(host, request);

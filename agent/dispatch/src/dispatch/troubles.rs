@@ -15,10 +15,10 @@ use lictor_api::http::answer::Freshness;
 use lictor_api::http::meta::{KNOWN_LEADER, ResponseKind, ResponseMeta};
 use lictor_api::http::route::Route;
 use lictor_api::http::routes::{self, Found};
-use lictor_api::http::wire::{self, WireTrouble};
+use lictor_api::http::wire::{self, ServiceHealth, WireTrouble};
 use lictor_api::http::{self, Context, reports};
 use lictor_catalog::acl::{Access, RecordingAuthorizer, Resource};
-use lictor_catalog::model::{Condition, ConditionKind};
+use lictor_catalog::model::{Condition, ConditionKind, folded};
 use lictor_catalog::{AllowAll, Authorizer, Query, Rows};
 use lictor_core::view::LocalView;
 use std::cmp::Reverse;
@@ -105,6 +105,14 @@ fn merge(known: Vec<WireTrouble>, stored: Vec<WireTrouble>, announced: Vec<WireT
     troubles.retain(|trouble| {
         trouble.kind != WireTrouble::AGENT || listed.insert((trouble.node.to_lowercase(), trouble.condition.clone()))
     });
+
+    // A service without a usable instance already has a trouble that explains its undelivered calls.
+    let services = ServiceHealth::of_services(&troubles);
+    troubles.retain(|trouble| {
+        trouble.condition != WireTrouble::CALLS_UNDELIVERED
+            || services.get(&*folded(&trouble.service)) < Some(&ServiceHealth::Missing)
+    });
+
     troubles.sort_by_key(|trouble| Reverse(trouble.is_critical()));
     troubles
 }
@@ -136,12 +144,13 @@ async fn read<H: Host>(host: &H, call: &Call, route: &'static Route) -> Option<R
     }
 }
 
-/// The instances that fail for their callers, which only the leader knows, and whether ACLs hide some.
+/// The instances and calls that fail for callers, which only the leader knows, and whether ACLs hide some.
 async fn reported<H: Host>(host: &H, call: &Call) -> (Vec<WireTrouble>, bool) {
     let mut params = Params::default();
     for (name, value) in call.params.iter().filter(|(name, _)| ["token", "dc", "datacenter"].contains(name)) {
         params.push(name, value);
     }
+    params.push("calls", "");
     let call = Call { path: reports::PATH.to_owned(), params, ..call.clone() };
     let reply = match routes::find(host.facts(), &call) {
         Found::Route(route, _) => with_timeout(host, LEADER_TIMEOUT, serve_plainly(host, &call, route)).await,

@@ -7,6 +7,7 @@
 //! |---|---|---|
 //! | `monitor` | a monitor | runs its targets and sends the votes; the responses carry its assignments |
 //! | `leader`, `reports` | the leader | receive and list the votes of monitors and of callers |
+//! | `traffic` | the leader | receives and lists the calls that sidecars count, which are no votes and change no answer |
 //! | `verdicts` | the leader | assigns targets, counts votes and writes verdicts |
 //! | `protection` | every agent | suspends the deregistration of critical instances below their service's minimum |
 //! | `state` | | a monitor's `Worker`, and the leader's `Tally` with one `Poll` for each target |
@@ -36,4 +37,5 @@ pub mod monitor;
 pub mod protection;
 pub(crate) mod reports;
 pub mod state;
+pub mod traffic;
 pub mod verdicts;

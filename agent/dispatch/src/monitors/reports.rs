@@ -12,11 +12,13 @@ use lictor_api::http::acl::{FILTERED, denied};
 use lictor_api::http::route::Permission;
 use lictor_api::http::wire::WireTrouble;
 use lictor_api::http::{self, reports};
+use lictor_base::time::Instant;
 use lictor_catalog::acl::{Access, RecordingAuthorizer, Resource};
 use lictor_catalog::health::Target;
 use lictor_catalog::{Authorizer as _, Store};
 use lictor_core::unserved::Unserved;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::MutexGuard;
 
 const LISTED_MAX: usize = 200;
 
@@ -33,7 +35,7 @@ pub(crate) fn respond<H: Host>(host: &H, request: &RequestContext<'_>, caller: &
         tally
     };
     if request.route.only_reads() {
-        return Attempt::Done(list(host, &view.store, &tally(), request.call, caller));
+        return Attempt::Done(list(host, &view.store, tally(), request.call, caller));
     }
 
     let record = || {
@@ -59,9 +61,26 @@ pub(crate) fn respond<H: Host>(host: &H, request: &RequestContext<'_>, caller: &
     Attempt::Done(record().err().unwrap_or_else(|| Reply::empty(200)))
 }
 
-fn list<H: Host>(host: &H, store: &Store, tally: &Tally, call: &Call, caller: &Caller) -> Reply {
+fn list<H: Host>(host: &H, store: &Store, tally: MutexGuard<'_, Tally>, call: &Call, caller: &Caller) -> Reply {
     let permissions = RecordingAuthorizer::new(&caller.may);
+    let mut troubles = failing_instances(store, &tally, call, caller, &permissions, host.now());
+    drop(tally);
+    if call.params.has("calls") {
+        troubles.extend(super::traffic::warnings(host, caller, &permissions));
+    }
 
+    let reply = Reply::json(http::wire::shown(&troubles, http::pretty(host.facts(), call)));
+    if permissions.left_out() && caller.hears_of_filters() { reply.with(FILTERED, "true") } else { reply }
+}
+
+fn failing_instances(
+    store: &Store,
+    tally: &Tally,
+    call: &Call,
+    caller: &Caller,
+    permissions: &RecordingAuthorizer<'_>,
+    now: Instant,
+) -> Vec<WireTrouble> {
     let selected: Option<BTreeSet<_>> = call
         .params
         .get("service")
@@ -88,7 +107,7 @@ fn list<H: Host>(host: &H, store: &Store, tally: &Tally, call: &Call, caller: &C
         Some(WireTrouble::of_callers(store.node(&check.node)?, instance, size, &description))
     };
 
-    let mut failures = tally.callers.failures(is_selected, host.now());
+    let mut failures = tally.callers.failures(is_selected, now);
     let mut troubles = Vec::from_iter(failures.by_ref().take(LISTED_MAX).filter_map(trouble));
     troubles.sort_by(|trouble, other| (&trouble.service, &trouble.instances).cmp(&(&other.service, &other.instances)));
 
@@ -97,7 +116,5 @@ fn list<H: Host>(host: &H, store: &Store, tally: &Tally, call: &Call, caller: &C
         let remedy = "Run `lictor check votes`.";
         troubles.push(WireTrouble::of_visibility("more-reports", "Reports incomplete", output, remedy));
     }
-
-    let reply = Reply::json(http::wire::shown(&troubles, http::pretty(host.facts(), call)));
-    if permissions.left_out() && caller.hears_of_filters() { reply.with(FILTERED, "true") } else { reply }
+    troubles
 }

@@ -20,6 +20,8 @@ const INTERVAL_AFTER_WRITE: Duration = Duration::from_millis(50);
 pub async fn run<H: Host>(host: &H, state: &State) {
     loop {
         let leadership = host.leadership();
+        // The table must know when this server began to lead, also if nothing is reported.
+        drop(state.monitoring().traffic(&host.view(), host.now()));
         let (command, mut interval, new_voter) = {
             let mut tally = state.monitoring().tally();
             let command = next_write(host, &mut tally);

@@ -1,7 +1,7 @@
 //! The leader's gauges of the whole datacenter.
 //!
-//! Labels come from fixed sets, except in [`super::subjects`]. Every combination is reported, also with 0, so that a missing
-//! series means that there is no leader.
+//! Labels come from fixed sets, except in [`super::subjects`] and for traffic. Every combination is reported, also with
+//! 0, so that a missing series means that there is no leader.
 
 use super::subjects::Subjects;
 use lictor_api::conditions::Active;
@@ -13,6 +13,8 @@ use lictor_catalog::model::SERF_HEALTH;
 use lictor_catalog::{AllowAll, Authorizer, Index, Query, Rows, Status, Store};
 use lictor_core::view::Server;
 use lictor_dispatch::dispatch::troubles;
+use lictor_dispatch::monitors::state::Monitoring;
+use lictor_dispatch::monitors::traffic;
 use lictor_gossip::{Member, MemberStatus};
 use std::sync::{Arc, Mutex};
 
@@ -79,6 +81,29 @@ fn compute(context: &Context<'_>, active: &[Active]) -> Values {
     let mut subjects = vec![unavailable, Subjects::of_nodes("failed", WireTrouble::NODE, failed)];
     subjects.extend(Subjects::of_troubles(&troubles));
     Values { counts, subjects }
+}
+
+/// A pair of services without reports has no series, since 0 would claim that no call fails.
+pub(super) fn traffic_gauges(
+    monitoring: &Monitoring,
+    context: &Context<'_>,
+    permissions: &dyn Authorizer,
+) -> Vec<Row<f64>> {
+    let mut gauges = Vec::new();
+    for ((caller, service), rates) in traffic::rates(monitoring, context.view, context.now, permissions) {
+        let results = [
+            ("ok", rates.ok),
+            ("4xx", rates.client_errors),
+            ("5xx", rates.server_errors),
+            ("undelivered", rates.undelivered),
+            ("denied", rates.denied),
+        ];
+        gauges.extend(results.map(|(result, rate)| {
+            let row = Row::new("lictor.traffic.rate", rate).with("caller", &caller);
+            row.with("service_name", &service).with("result", result)
+        }));
+    }
+    gauges
 }
 
 fn trouble_gauges(troubles: &[WireTrouble]) -> Vec<Row<f64>> {

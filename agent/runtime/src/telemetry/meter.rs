@@ -394,8 +394,11 @@ impl Meter {
         if !context.view.leading {
             return Vec::new();
         }
-        let rows = self.cluster.named(context, &self.conditions(context.now), permissions).into_iter();
-        rows.map(|row| row.with("datacenter", context.facts.config.datacenter.as_str())).collect()
+        let mut rows = self.cluster.named(context, &self.conditions(context.now), permissions);
+        if let Some(state) = self.state.get() {
+            rows.extend(cluster::traffic_gauges(state.monitoring(), context, permissions));
+        }
+        rows.into_iter().map(|row| row.with("datacenter", context.facts.config.datacenter.as_str())).collect()
     }
 
     fn conditions(&self, now: Instant) -> Vec<Active> {

@@ -247,8 +247,14 @@ pub(crate) const TARGETS: &[Param] = &[
     Param::new("service", Text, "Only the checks of this service and its nodes."),
     Param::new("node", Text, "Only the checks on this node."),
 ];
-pub(crate) const REPORTED: &[Param] =
-    &[Param::new("service", Text, "Only the instances and proxies of this service, also the removed ones.")];
+pub(crate) const REPORTED: &[Param] = &[
+    Param::new("service", Text, "Only the instances and proxies of this service, also the removed ones."),
+    Param::new("calls", Flag, "Also the warnings about undelivered calls."),
+];
+pub(crate) const TRAFFIC: &[Param] = &[
+    Param::new("service", Text, "Only the calls to this service. Also lists its worst instances."),
+    Param::new("from", Text, "Only the calls from this service."),
+];
 /// Filters the journal of changes.
 pub(crate) const CHANGES: &[Param] = &[
     Param::new("since", Duration, "Only changes within this period, such as `10m`.").invalid_status(400),

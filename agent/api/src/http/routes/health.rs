@@ -3,15 +3,16 @@
 use super::entries::{catalog_write, get};
 use super::responses::INVALID_REQUEST;
 use crate::call::Method;
-use crate::http::openapi::{json, list, param};
+use crate::http::openapi::{json, list, one, param};
 use crate::http::properties::Property::{
-    ClientCache, Dependency, Discovery, ManyNodes, NoIndex, OneNode, Routine, ServerCache, Troubles, Urgent,
+    ClientCache, Dependency, Discovery, ManyNodes, NoIndex, OneNode, Report, ServerCache, Troubles, Urgent,
 };
 use crate::http::route::Permission::{Filtered, ReadTersely};
 use crate::http::route::ServedBy::Catalog;
 use crate::http::route::{Body, Route};
+use crate::http::wire::traffic::{WireInterval, WireTraffic};
 use crate::http::wire::{HealthEntry, WireChange, WireCheck, WireInstanceHealth, WireTrouble};
-use crate::http::{changes, health, mesh, reports};
+use crate::http::{changes, health, mesh, reports, traffic};
 use lictor_catalog::acl::Resource;
 
 pub(super) const ROUTES: &[Route] = &[
@@ -89,7 +90,23 @@ pub(super) const ROUTES: &[Route] = &[
         )
         .reads(json::<reports::CallerReport>())
         .or(&[INVALID_REQUEST])
-        .with(&[Urgent, Routine]),
+        .with(&[Report]),
+    get("/v1/health/traffic", Filtered, Catalog, traffic::at_leader)
+        .says(
+            "The calls between services that sidecars have reported, the worst first; an addition to Consul's API",
+            &[param::DATACENTER, param::TRAFFIC],
+            one::<WireTraffic>(),
+        )
+        .with(&[NoIndex]),
+    catalog_write(Method::Put, "/v1/health/traffic", Filtered, Body::Json, traffic::at_leader)
+        .says(
+            "Reports the calls that a sidecar has counted; an addition to Consul's API",
+            &[param::DATACENTER],
+            one::<WireInterval>(),
+        )
+        .reads(json::<traffic::TrafficReport>())
+        .or(&[INVALID_REQUEST])
+        .with(&[Report]),
     get("/v1/changes", Filtered, Catalog, changes::list).says(
         "Recent changes, the newest first; an addition to Consul's API",
         &[param::READ, param::CHANGES],

@@ -47,6 +47,7 @@ mod service;
 mod service_health;
 mod session;
 mod state;
+pub mod traffic;
 mod trouble;
 mod txn;
 mod ui;

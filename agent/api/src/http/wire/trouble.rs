@@ -93,6 +93,8 @@ impl WireTrouble {
     pub const BELOW_MINIMUM: &str = "below-minimum";
     /// The condition of an instance that fails for its callers, and is not removed.
     pub const CALLER_REPORTS: &str = "caller-reports";
+    /// The condition of a service that most calls of one caller do not reach.
+    pub const CALLS_UNDELIVERED: &str = "calls-undelivered";
     /// The condition of a database with more than one passing primary. Its instances are those.
     pub const SEVERAL_PRIMARIES: &str = "several-primaries";
     /// The condition of a service that is down, unless the trouble of one check lists all its instances.
@@ -156,6 +158,23 @@ impl WireTrouble {
             condition: Self::CALLER_REPORTS.to_owned(),
             health: ServiceHealth::Degraded.as_str().to_owned(),
             remedy: "`lictor check votes` shows what each caller sees. If the fault is the instance's, repair it, or take it out with `lictor maint -enable -service=ID`.".to_owned(),
+            ..Self::default()
+        }
+    }
+
+    /// `subject`: the called service, or its caller if that service is in another datacenter.
+    pub fn of_undelivered(subject: &str, caller: &str, service: &str, output: String) -> Self {
+        let arguments = format!("-from={} {}", argument(caller), argument(service));
+        Self {
+            status: Status::Warning.as_str().to_owned(),
+            kind: Self::SERVICE.to_owned(),
+            service: subject.to_owned(),
+            check: "Calls undelivered".to_owned(),
+            output,
+            asked_by: Vec::from_iter((subject != caller).then(|| caller.to_owned())),
+            condition: Self::CALLS_UNDELIVERED.to_owned(),
+            health: ServiceHealth::Degraded.as_str().to_owned(),
+            remedy: format!("Run `lictor doctor {arguments}` on a machine of the caller."),
             ..Self::default()
         }
     }

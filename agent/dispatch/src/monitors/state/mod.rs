@@ -7,13 +7,14 @@
 //! At a monitor, `worker` schedules the assigned targets, and collects their results as votes for the next report. At
 //! the leader, `tally` receives the reports and assigns the targets. It has one `Poll` (`poll`) for each target, which
 //! finds the majority and decides on a verdict. `callers` turns the reports of callers into votes, and decides for how
-//! long these remove an instance.
+//! long these remove an instance. `traffic` holds the calls that sidecars have counted.
 
 mod callers;
 mod poll;
 mod tally;
 #[cfg(test)]
 mod tests;
+pub(super) mod traffic;
 mod worker;
 
 pub(crate) use callers::Reporter;
@@ -25,9 +26,11 @@ use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_catalog::store::OutageCache;
 use lictor_config::MonitorConfig;
+use lictor_core::view::View;
 use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
+use traffic::{Summary, TrafficTable};
 
 /// Operators filter these lines by the module `agent.state`.
 const LOG: &str = "lictor_api::state";
@@ -39,6 +42,7 @@ pub struct Monitoring {
     config_change: Notify,
     worker: Mutex<Worker>,
     tally: Mutex<Tally>,
+    traffic: Mutex<TrafficTable>,
     outages: Mutex<OutageCache>,
 }
 
@@ -63,6 +67,27 @@ impl Monitoring {
 
     pub(crate) fn tally(&self) -> MutexGuard<'_, Tally> {
         lock(&self.tally)
+    }
+
+    /// The table of this view's leadership, without expired reports.
+    pub(super) fn traffic(&self, view: &View, now: Instant) -> MutexGuard<'_, TrafficTable> {
+        let mut table = lock(&self.traffic);
+        table.advance(view, now);
+        table
+    }
+
+    /// Adds up the reports without the table's lock, so that new ones do not wait.
+    pub(super) fn traffic_summary(&self, view: &View, now: Instant) -> Arc<Summary> {
+        let mut table = self.traffic(view, now);
+        if let Some(summary) = table.cached_summary(now) {
+            return summary;
+        }
+        let (summary, reports) = table.begin_summary(now);
+        drop(table);
+
+        let summary = Arc::new(Summary { flows: traffic::add_up(&reports), ..summary });
+        self.traffic(view, now).cache_summary(Arc::clone(&summary), now);
+        summary
     }
 
     pub(crate) fn outages(&self) -> MutexGuard<'_, OutageCache> {

@@ -1,0 +1,104 @@
+//! The responses of `/v1/health/traffic`.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The response to a report.
+#[derive(Debug, JsonSchema, Serialize)]
+#[schemars(rename = "TrafficInterval")]
+#[serde(rename_all = "PascalCase")]
+pub struct WireInterval {
+    /// The time until the next report.
+    pub interval_ms: u64,
+}
+
+/// The calls that sidecars have reported for about the last minute.
+#[derive(Debug, Default, JsonSchema, Serialize, Deserialize)]
+#[schemars(rename = "Traffic")]
+#[serde(rename_all = "PascalCase")]
+pub struct WireTraffic {
+    /// The worst first. Callers without a reporting sidecar are missing, so an empty list says nothing about errors.
+    pub rows: Vec<WireFlow>,
+    /// With `service`, its instances that fail most or are slowest.
+    pub instances: Vec<WireCalledInstance>,
+    /// Why reported calls may be missing; empty if none are.
+    pub incomplete: Vec<String>,
+}
+
+/// The calls from one caller to one target.
+#[derive(Debug, JsonSchema, Serialize, Deserialize)]
+#[schemars(rename = "TrafficRow")]
+#[serde(rename_all = "PascalCase")]
+pub struct WireFlow {
+    /// The calling service; empty for a sidecar without one.
+    pub from: String,
+    /// The node of a sidecar without a service.
+    pub from_node: String,
+    /// The called service; empty for the requested names that have never had an instance.
+    pub service: String,
+    /// `[SUBSET.]SERVICE[@DATACENTER]`
+    pub to: String,
+    /// Whether the calls are connections, and no requests.
+    #[serde(rename = "TCP")]
+    pub tcp: bool,
+    /// How many of the caller's sidecars have reported. With 0, only the calls that the target has denied are known.
+    pub sidecars: usize,
+    pub rates: CallRates,
+    /// Whether at least 1 % of the calls got 5xx, or were undelivered or denied.
+    pub failing: bool,
+    /// The upper bound of the median's bucket, such as `5 ms`; empty without a response.
+    pub p50: String,
+    pub p99: String,
+    pub last_failure: String,
+}
+
+/// Calls per second, by their result.
+#[derive(Clone, Copy, Debug, Default, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct CallRates {
+    #[serde(rename = "OK")]
+    pub ok: f64,
+    pub client_errors: f64,
+    pub server_errors: f64,
+    /// Without a response of an instance.
+    pub undelivered: f64,
+    /// By an intention.
+    pub denied: f64,
+}
+
+impl CallRates {
+    pub fn total(&self) -> f64 {
+        self.ok + self.client_errors + self.server_errors + self.undelivered + self.denied
+    }
+
+    /// The share of the calls that got 5xx, or were undelivered or denied.
+    pub fn failure_share(&self) -> f64 {
+        (self.server_errors + self.undelivered + self.denied) / self.total()
+    }
+}
+
+impl std::ops::AddAssign for CallRates {
+    fn add_assign(&mut self, other: Self) {
+        self.ok += other.ok;
+        self.client_errors += other.client_errors;
+        self.server_errors += other.server_errors;
+        self.undelivered += other.undelivered;
+        self.denied += other.denied;
+    }
+}
+
+/// An instance or its proxy, with the mean of its callers' moving averages.
+#[derive(Debug, JsonSchema, Serialize, Deserialize)]
+#[schemars(rename = "TrafficInstance")]
+#[serde(rename_all = "PascalCase")]
+pub struct WireCalledInstance {
+    /// Empty if no instance of the service has the address.
+    #[serde(rename = "ID")]
+    pub id: String,
+    pub node: String,
+    pub address: String,
+    /// The share of attempts that failed or got 4xx or 5xx, from 0 to 1.
+    pub error_share: f64,
+    /// In seconds; null if it has not responded.
+    pub latency: Option<f64>,
+}
