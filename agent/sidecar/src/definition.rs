@@ -7,12 +7,14 @@ use lictor_base::time::format_duration;
 use lictor_local::ServiceSpec;
 use lictor_local::checks::SpecError;
 use serde_json::{Map, Value, json};
-use std::net::Ipv6Addr;
+use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::LazyLock;
 use std::time::Duration;
 
 /// The key of `Meta` in which an instance publishes its ramp-up time.
 pub(crate) const SLOW_START_KEY: &str = "lictor-slow-start";
+/// The key of `Meta` in which an instance publishes the port of its sidecar's metrics.
+const METRICS_PORT_KEY: &str = "lictor-metrics-port";
 /// The instance fails this long after the sidecar's last heartbeat.
 const HEARTBEAT_TTL: &str = "6s";
 /// The agent removes it this much later. Agents accept no shorter time.
@@ -44,6 +46,8 @@ pub struct ServiceOptions {
     pub checks: Vec<String>,
     pub check_interval: Duration,
     pub slow_start: Duration,
+    /// Where the sidecar serves its metrics.
+    pub metrics: Option<SocketAddr>,
     pub connect: Option<ConnectOptions>,
 }
 
@@ -278,6 +282,9 @@ impl Fields {
         if !options.slow_start.is_zero() {
             meta.insert(SLOW_START_KEY.to_owned(), format_duration(options.slow_start).into());
         }
+        if let Some(address) = options.metrics.filter(|address| !address.ip().to_canonical().is_loopback()) {
+            meta.insert(METRICS_PORT_KEY.to_owned(), address.port().to_string().into());
+        }
         self.set("Meta", meta);
     }
 
@@ -373,6 +380,14 @@ mod tests {
         assert_eq!((service.meta["k"].as_str(), service.meta[SLOW_START_KEY].as_str()), ("v", "30s"));
         let locality = service.extension.locality.unwrap();
         assert_eq!((locality.region.as_str(), locality.zone.as_str()), ("r", "z"));
+    }
+
+    #[test]
+    fn the_port_of_the_metrics_is_published_unless_it_is_on_loopback() {
+        for (address, expected) in [("0.0.0.0:9102", Some("9102")), ("127.0.0.1:9102", None), ("[::1]:9102", None)] {
+            let spec = build(Value::Null, &ServiceOptions { metrics: address.parse().ok(), ..options("web", 80) });
+            assert_eq!(spec.unwrap().service.meta.get(METRICS_PORT_KEY).map(String::as_str), expected);
+        }
     }
 
     #[test]

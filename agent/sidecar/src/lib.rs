@@ -27,6 +27,7 @@ mod reports;
 mod settings;
 mod startup;
 mod supervisor;
+mod traffic;
 mod upstream;
 
 pub use definition::{ConnectOptions, Definition, DefinitionError, ServiceOptions};
@@ -139,7 +140,9 @@ impl Sidecar {
             }
         };
         let discovery = async {
-            let reports = reports::send(agent, &self.proxy.registry, settings.mesh.is_some());
+            let registry = &self.proxy.registry;
+            let failures = reports::send(agent, registry, settings.mesh.is_some());
+            let reports = join(failures, traffic::report(agent, settings, registry));
             join5(watches, lookups, discovery::apply_zone(agent, settings, &self.proxy), reports, confirmation).await;
             std::future::pending().await
         };

@@ -1,15 +1,16 @@
 //! The metrics of the upstreams, in the Prometheus text format.
 
 use crate::balancer::Outcome;
+use crate::proxy::Registry;
 use crate::upstream::Upstream;
 use http::StatusCode;
 use lictor_base::escape;
 use lictor_base::metrics::Histogram;
 use std::fmt::Write as _;
-use std::sync::Arc;
 use std::time::Duration;
 
 const PREFIX: &str = "lictor_sidecar_upstream";
+const INFO: &str = "lictor_sidecar_info";
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Counters {
@@ -70,9 +71,18 @@ const SCALARS: &[Scalar] = &[
     ("ejections_total", "Ejections of instances.", |report| report.counters.ejections),
 ];
 
-pub(crate) fn render(upstreams: &[Arc<Upstream>]) -> String {
-    let reports: Vec<_> = upstreams.iter().map(|upstream| (labels(upstream), upstream.report())).collect();
-    let mut text = String::new();
+fn info(registry: &Registry) -> String {
+    let service = escape::label(&registry.service.load()).to_string();
+    let id = escape::label(registry.id.as_deref().unwrap_or_default());
+    format!(
+        "# HELP {INFO} The service of this sidecar.\n# TYPE {INFO} gauge\n\
+         {INFO}{{service_name=\"{service}\",service_id=\"{id}\"}} 1\n"
+    )
+}
+
+pub(crate) fn render(registry: &Registry) -> String {
+    let reports: Vec<_> = registry.upstreams().iter().map(|upstream| (labels(upstream), upstream.report())).collect();
+    let mut text = info(registry);
     let mut family = |name: &str, kind: &str, help: &str, samples: &dyn Fn(&Report) -> Vec<Sample>| {
         let _ = writeln!(text, "# HELP {PREFIX}_{name} {help}\n# TYPE {PREFIX}_{name} {kind}");
         for (labels, report) in &reports {
@@ -130,8 +140,9 @@ fn labels(upstream: &Upstream) -> String {
 mod tests {
     use super::*;
     use crate::options::UpstreamOptions;
-    use crate::settings::{Protocol, UpstreamSpec};
+    use crate::settings::{Protocol, Settings, UpstreamSpec};
     use std::net::Ipv4Addr;
+    use std::sync::Arc;
     use std::time::Duration;
 
     #[test]
@@ -142,9 +153,12 @@ mod tests {
             counters.record(Outcome::Error, Some(Duration::from_millis(2)), false);
             counters.record_response(StatusCode::from_u16(999).unwrap());
         });
-        let text = render(&[upstream]);
+        let registry = Registry::new(&Settings::default(), vec![upstream], None);
+        registry.service.store(Arc::new("w\"eb".to_owned()));
+        let text = render(&registry);
         let labels = r#"upstream="a\"b.api",port="9000""#;
         for line in [
+            format!(r#"{INFO}{{service_name="w\"eb",service_id=""}} 1"#),
             format!("{PREFIX}_responses_total{{{labels},code=\"5xx\"}} 1"),
             format!("{PREFIX}_latency_seconds_bucket{{{labels},le=\"0.001\"}} 0"),
             format!("{PREFIX}_latency_seconds_bucket{{{labels},le=\"+Inf\"}} 1"),

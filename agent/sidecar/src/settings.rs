@@ -46,6 +46,7 @@ pub struct Settings {
     /// One if it is not set.
     pub threads: Option<NonZeroUsize>,
     pub metrics: Option<SocketAddr>,
+    pub reports_traffic: bool,
     /// The agent starts together with the sidecar, so the program's start waits for it.
     pub embedded_agent: bool,
 }

@@ -1,13 +1,15 @@
 //! The state of one upstream, shared by the proxy's threads, the discovery and the metrics.
 
 use crate::agent::explain;
-use crate::balancer::{Address, Balancer, Fault, MemberId, Outcome, Results, RetryBudget};
+use crate::balancer::{Address, Averages, Balancer, Fault, MemberId, Outcome, Results, RetryBudget};
 use crate::discovery::Listing;
 use crate::metrics::{Counters, Report};
 use crate::options::UpstreamOptions;
 use crate::proxy::names::{Name, Port, RegisteredPorts};
 use crate::proxy::{Connections, Connector, Endpoint, Peer, UploadWait};
 use crate::settings::UpstreamSpec;
+use crate::traffic::{Calls, Failure};
+use http::StatusCode;
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
@@ -50,11 +52,14 @@ struct State {
     balancer: Balancer<Arc<Endpoint>>,
     budget: RetryBudget,
     counters: Counters,
+    /// Since the last report of traffic.
+    calls: Calls,
     /// The index of the last listing; 0 before the first.
     index: u64,
     /// The last lookup has succeeded.
     is_current: bool,
     has_healthy: bool,
+    has_had_instance: bool,
     is_hidden: bool,
     registered_ports: Arc<RegisteredPorts>,
     drained: Vec<Address>,
@@ -82,6 +87,15 @@ pub(crate) enum NoInstanceError {
     Limit(u64),
 }
 
+impl NoInstanceError {
+    pub(crate) const fn failure(&self) -> Failure {
+        match self {
+            Self::Absent(_) => Failure::NoInstance,
+            Self::Limit(_) => Failure::Limit,
+        }
+    }
+}
+
 impl Upstream {
     pub(crate) fn new(spec: UpstreamSpec, options: UpstreamOptions, connections: Arc<Connections>) -> Self {
         let now = clock::now();
@@ -89,9 +103,11 @@ impl Upstream {
             balancer: Balancer::new(options.slow_start, Rng::new(now.0)),
             budget: RetryBudget::new(now),
             counters: Counters::default(),
+            calls: Calls::default(),
             index: 0,
             is_current: false,
             has_healthy: false,
+            has_had_instance: false,
             is_hidden: false,
             registered_ports: Arc::default(),
             drained: Vec::new(),
@@ -159,6 +175,12 @@ impl Upstream {
         self.name().is_some() || self.options.is_passthrough
     }
 
+    /// Whether its name is known to be no invention of a visitor. In the mesh, config entries name the subsets.
+    pub(crate) fn is_known(&self) -> bool {
+        let is_subset = |name: &Name| self.spec.tag.is_some() && name.tag.is_none() && name.datacenter.is_none();
+        self.name().is_none_or(is_subset) || self.state().has_had_instance
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         lock(&self.state)
     }
@@ -218,6 +240,7 @@ impl Upstream {
         state.is_hidden = listing.is_hidden();
         state.registered_ports = Arc::new(listing.registered_ports);
         state.has_healthy = listing.instances.len() > listing.retained;
+        state.has_had_instance |= !listing.instances.is_empty();
         state.drained = listing.drained;
         let create = |address: &Address| Arc::new(Endpoint::new(address.clone(), Arc::clone(&self.connector)));
         state.balancer.update(clock::now(), listing.instances, create);
@@ -329,6 +352,28 @@ impl Upstream {
         change(&mut self.state().counters);
     }
 
+    pub(crate) fn count_call(&self, change: impl FnOnce(&mut Calls)) {
+        change(&mut self.state().calls);
+    }
+
+    /// Counts a response to the program. `error`: the status and fault, if an instance has responded with an error.
+    pub(crate) fn count_response(&self, status: StatusCode, error: Option<(u16, Fault)>) {
+        let mut state = self.state();
+        state.counters.record_response(status);
+        state.calls.count_request();
+        if let Some((status, fault)) = error {
+            state.calls.count_error(status, fault);
+        }
+    }
+
+    pub(crate) fn take_calls(&self) -> Calls {
+        std::mem::take(&mut self.state().calls)
+    }
+
+    pub(crate) fn averages(&self) -> Vec<Averages> {
+        self.state().balancer.averages(clock::now())
+    }
+
     /// Counts and logs a request or connection that no instance has served.
     pub(crate) fn failed(&self, error: &dyn std::error::Error) {
         static ON_DEMAND: OncePerMinute = OncePerMinute::new();
@@ -438,6 +483,13 @@ impl Lease {
         self.report(|_| Outcome::Failure(fault));
     }
 
+    /// Counts the error with which a stream ends.
+    pub(crate) fn count_late_error(&self, status: u16, fault: Fault) {
+        if self.progress == Progress::Streaming {
+            self.upstream.count_call(|calls| calls.count_error(status, fault));
+        }
+    }
+
     /// The attempt says nothing about the instance.
     pub(crate) const fn discard(&mut self) {
         self.progress = Progress::Ended("cancelled");
@@ -468,6 +520,16 @@ impl Lease {
         let report = if is_first { Balancer::report } else { Balancer::report_end };
         let ejected = report(&mut state.balancer, now, self.id, outcome);
         state.counters.record(outcome, is_first.then_some(waited), ejected);
+        match outcome {
+            _ if !is_first => {}
+            // No response follows that would count this call.
+            Outcome::Abandoned(_) => {
+                state.calls.count_request();
+                state.calls.count_undelivered(Failure::Abandoned(self.endpoint.address.clone()));
+            }
+            Outcome::Failure(Fault::Connect | Fault::Broken | Fault::Timeout) => {}
+            _ => state.calls.count_latency(waited),
+        }
         if matches!(outcome, Outcome::Success(_) | Outcome::Started(_) | Outcome::Error) {
             state.probe_at = None;
             state.unserved = 0;

@@ -1,6 +1,6 @@
 //! What the balancer has observed of one instance.
 
-use super::{Fault, Instance, MemberId, OUTCOME_LIFETIME, Outcome, Results};
+use super::{Averages, Fault, Instance, MemberId, OUTCOME_LIFETIME, Outcome, Results};
 use lictor_base::time::Instant;
 use std::time::Duration;
 
@@ -101,6 +101,15 @@ impl<T> Member<T> {
 
     pub(super) fn latency(&self, now: Instant) -> Option<f64> {
         if now.since(self.picked_at) < LATENCY_LIFETIME { self.latency } else { None }
+    }
+
+    /// `None` if it has not been picked lately.
+    pub(super) fn averages(&self, now: Instant) -> Option<Averages> {
+        (now.since(self.picked_at) < OUTCOME_LIFETIME && self.picked_at != Instant(0)).then(|| Averages {
+            address: self.instance.address.clone(),
+            error_share: self.error_rate,
+            latency: self.latency.map(|seconds| Duration::from_secs_f64((seconds - LATENCY_FLOOR).max(0.0))),
+        })
     }
 
     pub(super) fn begin(&mut self, now: Instant) {

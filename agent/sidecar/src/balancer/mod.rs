@@ -17,7 +17,7 @@ mod tests;
 
 pub(crate) use budget::RetryBudget;
 pub(crate) use instance::{Address, Instance};
-pub(crate) use results::{Fault, Results};
+pub(crate) use results::{Averages, Fault, Results};
 
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
@@ -277,6 +277,10 @@ impl<T> Balancer<T> {
             listed.extend(failing(Suspicion::FailsWithOthers));
         }
         listed.into_iter().map(|member| (member.instance.address.clone(), member.results)).collect()
+    }
+
+    pub(crate) fn averages(&self, now: Instant) -> Vec<Averages> {
+        self.members.iter().filter_map(|member| member.averages(now)).collect()
     }
 
     const fn ejection_limit(&self) -> usize {

@@ -1,4 +1,7 @@
-//! What the sidecar has counted of an instance, and reports while one fails.
+//! What the sidecar has counted of an instance, for its reports.
+
+use super::Address;
+use std::time::Duration;
 
 /// How an attempt has failed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, thiserror::Error)]
@@ -22,6 +25,14 @@ pub(crate) struct Results {
     pub(crate) failures: u32,
     /// The cause of the last failure.
     pub(crate) fault: Fault,
+}
+
+/// The moving averages of one instance.
+#[derive(Clone, Debug)]
+pub(crate) struct Averages {
+    pub(crate) address: Address,
+    pub(crate) error_share: f64,
+    pub(crate) latency: Option<Duration>,
 }
 
 /// One bit for each of the last attempts at any instance that is no suspect: whether it has succeeded.

@@ -6,10 +6,13 @@ use crate::failover::Fallbacks;
 use crate::proxy::{
     self, Connections, Credentials, ForwardingPolicy, Identity, Owner, Plan, Rejection, Router, Stream,
 };
+use crate::settings::Protocol;
+use crate::traffic::Denials;
 use crate::upstream::Upstream;
 use arc_swap::ArcSwap;
 use http::header::{HOST, TRANSFER_ENCODING};
 use http::{HeaderName, HeaderValue, Method, StatusCode, Uri, Version, request};
+use lictor_base::sync::lock;
 use lictor_catalog::mesh::MeshSettings;
 use lictor_mesh::Intentions;
 use lictor_runtime::os::exhaustion::OncePerMinute;
@@ -17,7 +20,7 @@ use std::borrow::Cow;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
@@ -149,6 +152,7 @@ pub(super) struct Inbound {
     pub(super) service: String,
     credentials: Arc<Credentials>,
     all_connections: Arc<Connections>,
+    denials: Arc<Mutex<Denials>>,
     config: ArcSwap<InboundConfig>,
     /// Wakes the TCP connections when the intentions change.
     policy_changes: watch::Sender<()>,
@@ -170,6 +174,7 @@ impl Inbound {
         service: String,
         credentials: Arc<Credentials>,
         all_connections: Arc<Connections>,
+        denials: Arc<Mutex<Denials>>,
         config: InboundConfig,
     ) -> Self {
         let config = ArcSwap::from_pointee(config);
@@ -177,6 +182,7 @@ impl Inbound {
             service,
             credentials,
             all_connections,
+            denials,
             config,
             policy_changes: watch::Sender::default(),
             connections: 0.into(),
@@ -252,13 +258,16 @@ impl Inbound {
     fn authorize_connection(&self, source: &str) -> Option<Arc<Upstream>> {
         let config = self.config.load();
         let decision = config.policy.authorize_connection(source);
-        decision.inspect_err(|denial| self.record_denial(&config, "connection", source, denial)).ok()?;
+        decision.inspect_err(|denial| self.record_denial(&config, Protocol::Tcp, source, denial)).ok()?;
         Some(Arc::clone(&config.local))
     }
 
-    fn record_denial(&self, config: &InboundConfig, what: &str, source: &str, denial: &Denial) {
+    fn record_denial(&self, config: &InboundConfig, protocol: Protocol, source: &str, denial: &Denial) {
+        let is_connection = protocol == Protocol::Tcp;
         config.local.count(|counters| counters.denied += 1);
+        lock(&self.denials).count(source, is_connection, config.policy.is_intended(source, denial));
         if self.denial_log_throttle.allows() {
+            let what = if is_connection { "connection" } else { "request" };
             tracing::warn!("denied a {what} from {source:?} to {:?}: {denial}", self.service);
         }
     }
@@ -286,7 +295,7 @@ impl Router for Client {
         };
 
         if let Err(denial) = config.policy.authorize_request(&self.source, head) {
-            self.inbound.record_denial(&config, "request", &self.source, &denial);
+            self.inbound.record_denial(&config, Protocol::Http, &self.source, &denial);
             let reason = format!("{:?} denies this request from {:?}", self.inbound.service, self.source);
             return Err(Rejection::new(StatusCode::FORBIDDEN, reason));
         }

@@ -76,6 +76,11 @@ impl Policy {
         })
     }
 
+    /// Whether an intention for exactly this source has denied the call, and not because it cannot be enforced.
+    pub(super) fn is_intended(&self, source: &str, denial: &Denial) -> bool {
+        self.rules.contains_key(source) && !matches!(denial, Denial::NotHttp | Denial::Regex(_))
+    }
+
     fn rule(&self, source: &str) -> Option<&Rule> {
         self.rules.get(source).or_else(|| self.rules.get(WILDCARD))
     }

@@ -141,6 +141,7 @@ impl<'a> Mesh<'a> {
             tracing::warn!("{warning}");
         }
         self.warnings = warnings;
+        self.context.proxy.registry.service.store(Arc::new(snapshot.registration.identity().to_owned()));
         self.context.snapshot.send_replace(Some(snapshot.clone()));
         self.open()
     }

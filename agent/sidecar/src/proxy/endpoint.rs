@@ -8,10 +8,11 @@ use super::private::PrivateConnection;
 use super::stream::Stream;
 use super::tls::Peer;
 use super::{CONNECTION_WINDOW, HEADER_BYTES_MAX, STREAM_WINDOW};
-use crate::balancer::Address;
+use crate::balancer::{Address, Fault};
 use crate::options::UpstreamOptions;
 use crate::os;
 use crate::settings::{Protocol, UpstreamSpec};
+use crate::traffic::Failure;
 use crate::upstream::Upstream;
 use futures_util::future::Either;
 use http::{Request, Response, StatusCode, Version};
@@ -113,6 +114,10 @@ pub(super) struct ConnectError {
 }
 
 impl ConnectError {
+    pub(super) fn failure(&self) -> Failure {
+        Failure::Attempt(Fault::Connect, self.address.clone())
+    }
+
     pub(super) fn status(&self) -> StatusCode {
         match self.source.get_ref() {
             Some(cause) if cause.is::<VisitorError>() => StatusCode::FORBIDDEN,

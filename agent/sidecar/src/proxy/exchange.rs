@@ -134,20 +134,27 @@ pub(super) struct Exchange {
     overdue_since: Option<Instant>,
 }
 
-/// `None` if the status is no error.
-const fn http_error(status: u16, fault: Fault) -> Option<Outcome> {
+const fn error_outcome((status, fault): (u16, Fault)) -> Outcome {
     match status {
-        ..400 => None,
         // One loop passes an instance often enough to have it ejected.
-        400..=499 | 501 | 508 => Some(Outcome::Error),
-        _ => Some(Outcome::Failure(fault)),
+        400..=499 | 501 | 508 => Outcome::Error,
+        _ => Outcome::Failure(fault),
     }
 }
 
-fn grpc_error(headers: &HeaderMap) -> Option<Outcome> {
+/// The error in a gRPC status, with the corresponding status of HTTP.
+fn grpc_error(headers: &HeaderMap) -> Option<(u16, Fault)> {
     let code = headers.get("grpc-status")?.to_str().ok().and_then(|text| text.parse::<usize>().ok());
     let &(name, status) = code.and_then(|code| GRPC_STATUSES.get(code)).unwrap_or(&GRPC_UNKNOWN);
-    http_error(status, Fault::Grpc(name))
+    (status >= 400).then_some((status, Fault::Grpc(name)))
+}
+
+/// The error in what has been received of a response, with its status.
+pub(super) fn response_error(response: &Response<Body>) -> Option<(u16, Fault)> {
+    match response.status().as_u16() {
+        status @ 400.. => Some((status, Fault::Status(status))),
+        _ => grpc_error(response.body().trailers().unwrap_or_else(|| response.headers())),
+    }
 }
 
 impl Exchange {
@@ -159,12 +166,10 @@ impl Exchange {
         response: Response<Body>,
         upgrade: &mut Option<(OnUpgrade, Owner)>,
     ) -> Response<Body> {
+        let error = response_error(&response).map(error_outcome);
         let (mut head, mut body) = response.into_parts();
-        let status = head.status.as_u16();
-        let error =
-            http_error(status, Fault::Status(status)).or_else(|| grpc_error(body.trailers().unwrap_or(&head.headers)));
         if let Some(access) = &mut lease.access {
-            access.status = Some(status);
+            access.status = Some(head.status.as_u16());
         }
         let is_complete = body.is_complete() && head.status != StatusCode::SWITCHING_PROTOCOLS;
         lease.report(|time| error.unwrap_or(if is_complete { Outcome::Success(time) } else { Outcome::Started(time) }));
@@ -213,7 +218,11 @@ impl Reader for Exchange {
             frame => {
                 let trailers = frame.iter().flatten().find_map(Frame::trailers_ref);
                 if frame.is_none() || trailers.is_some() || rest.incoming.is_end_stream() {
-                    self.lease.report(|_| trailers.and_then(grpc_error).unwrap_or(Outcome::Finished));
+                    let error = trailers.and_then(grpc_error);
+                    if let Some((status, fault)) = error {
+                        self.lease.count_late_error(status, fault);
+                    }
+                    self.lease.report(|_| error.map_or(Outcome::Finished, error_outcome));
                 }
                 return Poll::Ready(frame);
             }
@@ -221,6 +230,9 @@ impl Reader for Exchange {
 
         // hyper passes the reset of a single stream on with its reason.
         let is_reset = error.source().and_then(|cause| cause.source()?.downcast_ref()).is_some_and(h2::Error::is_reset);
+        if !is_reset {
+            self.lease.count_late_error(StatusCode::BAD_GATEWAY.as_u16(), Fault::Broken);
+        }
         self.lease.report(|_| if is_reset { Outcome::Error } else { Outcome::Failure(Fault::Broken) });
         if is_reset || !self.is_grpc {
             return Poll::Ready(Some(Err(error)));
@@ -247,7 +259,7 @@ mod tests {
 
     #[test]
     fn grpc_statuses_fail_where_their_http_statuses_do() {
-        let outcome = |code: u16| grpc_error(&headers::grpc_status(code.to_string().leak(), ""));
+        let outcome = |code: u16| grpc_error(&headers::grpc_status(code.to_string().leak(), "")).map(error_outcome);
         let failures = Vec::from_iter((0..18).filter(|code| matches!(outcome(*code), Some(Outcome::Failure(_)))));
         assert_eq!(failures, [2, 4, 13, 14, 15, 17]);
         assert_eq!((outcome(0), outcome(5)), (None, Some(Outcome::Error)));

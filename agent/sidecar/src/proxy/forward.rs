@@ -3,13 +3,14 @@
 use super::body::{Body, BodyError, Source};
 use super::connections::{Owner, Undelivered};
 use super::endpoint::ConnectError;
-use super::exchange::{Exchange, Upload, UploadWait};
+use super::exchange::{self, Exchange, Upload, UploadWait};
 use super::idle::IdleTimer;
 use super::names::tunnel;
 use super::router::{ForwardingPolicy, Plan, Rejection, Router, Routing};
 use super::{headers, text};
 use crate::balancer::{Address, Fault, Outcome};
 use crate::failover::Fallbacks;
+use crate::traffic::Failure;
 use crate::upstream::{ATTEMPTS_MAX, Delivery, Lease, NoInstanceError, Upstream};
 use http::{Method, Request, Response, StatusCode, Version, header};
 use hyper::body::{Body as _, Incoming};
@@ -54,6 +55,17 @@ impl ForwardError {
             Self::Broken { source: BodyError::Broken(error), .. } => reset_reason(error),
             _ => None,
         }
+    }
+
+    /// `None` if the request itself is at fault.
+    fn failure(&self) -> Option<Failure> {
+        Some(match self {
+            Self::NoInstance(error) => error.failure(),
+            Self::Connect(error) => error.failure(),
+            Self::Broken { address, .. } | Self::Refused(address) => Failure::Attempt(Fault::Broken, address.clone()),
+            Self::Timeout { address, .. } | Self::Idle(address) => Failure::Attempt(Fault::Timeout, address.clone()),
+            Self::RequestBody(_) | Self::Tunnel => return None,
+        })
     }
 
     fn rejection(&self, upstream: &Upstream, forwarding: &ForwardingPolicy) -> Rejection {
@@ -205,8 +217,13 @@ pub(super) async fn forward(
         upstream.count_unserved();
     }
 
+    let mut error = result.as_ref().ok().and_then(exchange::response_error);
     let mut response = result.unwrap_or_else(|failure| {
         upstream.failed(&failure);
+        match failure.failure() {
+            Some(cause) => upstream.count_call(|calls| calls.count_undelivered(cause)),
+            None => error = Some((400, Fault::Status(400))),
+        }
         let mut response = error_response(failure.rejection(upstream, forwarding), is_grpc);
         if let Some(reason) = failure.reset() {
             response.extensions_mut().insert(StreamReset(reason));
@@ -217,7 +234,7 @@ pub(super) async fn forward(
     for changes in &forwarding.response_headers {
         changes.apply(response.headers_mut());
     }
-    upstream.count(|counters| counters.record_response(response.status()));
+    upstream.count_response(response.status(), error);
     response.body_mut().undelivered = Some(Undelivered::new(owner, true));
     let was_received = is_complete || response.extensions().get::<CompleteUpload>().is_some();
     (response, was_received)

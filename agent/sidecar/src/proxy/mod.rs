@@ -135,7 +135,7 @@ impl Proxy {
         });
 
         let declared = upstreams.iter().flat_map(|direct| direct.0.clone()).collect();
-        let registry = Arc::new(Registry::new(declared, names.transpose()?.map(Arc::new)));
+        let registry = Arc::new(Registry::new(settings, declared, names.transpose()?.map(Arc::new)));
         Ok(Self {
             environment: inheritance.for_program(&settings.domains),
             upstreams,
@@ -264,7 +264,7 @@ async fn sweep(registry: Arc<Registry>, connections: Arc<Connections>) {
 
 async fn serve_metrics(listener: Arc<TcpListener>, registry: Arc<Registry>, readiness: Arc<Readiness>) -> Infallible {
     let page = move |path: &str| match path {
-        "/metrics" => Some((StatusCode::OK, metrics::render(&registry.upstreams()))),
+        "/metrics" => Some((StatusCode::OK, metrics::render(&registry))),
         "/ready" => Some(readiness.response()),
         _ => None,
     };

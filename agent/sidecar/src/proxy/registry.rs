@@ -1,19 +1,32 @@
-//! All current upstreams, for the metrics, the reports and the sweep.
+//! All current upstreams and the service that calls them, for the metrics, the reports and the sweep.
 
 use super::names::{Name, Names};
+use crate::settings::{MeshProxy, Settings};
+use crate::traffic::Denials;
 use crate::upstream::Upstream;
 use arc_swap::ArcSwap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 pub(crate) struct Registry {
     /// The upstreams that have a port of their own. In the mesh they change with the configuration.
     pub(crate) declared: ArcSwap<Vec<Arc<Upstream>>>,
     pub(crate) names: Option<Arc<Names>>,
+    /// Empty if the sidecar has none. In the mesh, the proxy's configuration names it.
+    pub(crate) service: ArcSwap<String>,
+    /// The ID of the registered instance or proxy.
+    pub(crate) id: Option<String>,
+    pub(crate) denials: Arc<Mutex<Denials>>,
 }
 
 impl Registry {
-    pub(crate) fn new(declared: Vec<Arc<Upstream>>, names: Option<Arc<Names>>) -> Self {
-        Self { declared: ArcSwap::from_pointee(declared), names }
+    pub(crate) fn new(settings: &Settings, declared: Vec<Arc<Upstream>>, names: Option<Arc<Names>>) -> Self {
+        let (service, id) = match (&settings.service, &settings.mesh) {
+            (Some(service), _) => (service.name.clone(), Some(service.id.clone())),
+            (None, Some(MeshProxy::Registered(id))) => (String::new(), Some(id.clone())),
+            (None, _) => (String::new(), None),
+        };
+        let declared = ArcSwap::from_pointee(declared);
+        Self { declared, names, service: ArcSwap::from_pointee(service), id, denials: Arc::default() }
     }
 
     pub(crate) fn upstreams(&self) -> Vec<Arc<Upstream>> {

@@ -7,6 +7,7 @@ use super::router::Rejection;
 use super::stream::Stream;
 use crate::balancer::{Fault, Outcome};
 use crate::failover::Fallbacks;
+use crate::traffic::Calls;
 use crate::upstream::{Delivery, Lease, Upstream};
 use bytes::Bytes;
 use http::StatusCode;
@@ -35,16 +36,22 @@ pub(super) async fn connect(
     mut upstream: Arc<Upstream>,
     mut fallbacks: Fallbacks,
 ) -> Result<(Stream, Lease), Rejection> {
-    let failed = |upstream: &Upstream, error: &dyn std::error::Error| {
+    let failed = |upstream: &Upstream, error: &dyn std::error::Error, failure| {
+        upstream.count_call(|calls| {
+            calls.count_connection();
+            calls.count_undelivered(failure);
+        });
         upstream.failed(error);
         Rejection::of_upstream(StatusCode::SERVICE_UNAVAILABLE, upstream, error)
     };
-    let mut lease = upstream.pick().map_err(|error| failed(&upstream, &error))?;
+    let mut lease = upstream.pick().map_err(|error| failed(&upstream, &error, error.failure()))?;
+
     let mut tried = Vec::new();
     loop {
         match lease.endpoint.connect(lease.connect_timeout()).await {
             Ok(stream) => {
                 lease.report(Outcome::Started);
+                upstream.count_call(Calls::count_connection);
                 return Ok((stream, lease));
             }
             Err(error) => {
@@ -54,7 +61,10 @@ pub(super) async fn connect(
                     tried.clear();
                     fallbacks.abandon(&mut upstream)
                 });
-                lease = next.ok_or_else(|| Rejection { status: error.status(), ..failed(&upstream, &error) })?;
+                lease = next.ok_or_else(|| Rejection {
+                    status: error.status(),
+                    ..failed(&upstream, &error, error.failure())
+                })?;
             }
         }
     }

@@ -12,7 +12,7 @@ use lictor_mesh::Registration;
 use lictor_runtime::telemetry::log;
 use lictor_sidecar::{Definition, MeshProxy, ServiceOptions, Settings, Sidecar};
 use serde_json::{Map, json};
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 const KIND: &str = "connect-proxy";
@@ -66,7 +66,7 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let (mesh, service) = match (proxy_id, sidecar_for) {
         (Some(id), _) => (MeshProxy::Registered(id), None),
         (None, Some(service)) => (MeshProxy::Registered(sidecar_of(&client, service)?), None),
-        (None, None) => described(matches)?,
+        (None, None) => described(matches, settings.metrics)?,
     };
 
     let _log = log::start_on_stderr(&log_config).map_err(CommandError::refused)?;
@@ -87,7 +87,10 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
 }
 
 /// The proxy of `-service`, and what is registered for it.
-fn described(matches: &ArgMatches) -> Result<(MeshProxy, Option<Definition>), CommandError> {
+fn described(
+    matches: &ArgMatches,
+    metrics: Option<SocketAddr>,
+) -> Result<(MeshProxy, Option<Definition>), CommandError> {
     let service = flag_value(matches, "service")
         .ok_or_else(|| CommandError::usage("give -sidecar-for, -proxy-id or -service"))?;
     let upstreams = flag_values(matches, "upstream").iter().map(|text| upstream(text)).collect::<Result<_, _>>()?;
@@ -127,6 +130,7 @@ fn described(matches: &ArgMatches) -> Result<(MeshProxy, Option<Definition>), Co
         address: Some(address),
         port: Some(port),
         checks: vec!["none".to_owned()],
+        metrics,
         ..ServiceOptions::default()
     };
     let definition = Definition::new(fields, &options, "").map_err(CommandError::usage)?;

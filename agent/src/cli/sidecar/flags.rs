@@ -14,7 +14,7 @@ use lictor_sidecar::{
     ConnectOptions, Definition, MeshProxy, Protocol, ServiceOptions, Settings, Timer, Timers, UpstreamSpec,
 };
 use serde_json::{Map, Value};
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::{NonZeroU16, NonZeroUsize};
 use std::time::Duration;
 
@@ -92,7 +92,7 @@ pub(crate) fn check_flags(default: &str) -> [Arg; 2] {
 }
 
 /// The flags that `connect proxy` has too.
-pub(crate) fn proxy_flags() -> [Arg; 9] {
+pub(crate) fn proxy_flags() -> [Arg; 10] {
     [
         texts("connect-timeout", "[UPSTREAM=]DURATION", "Time limit for connecting to an instance [default: 2s]"),
         texts(
@@ -115,6 +115,7 @@ pub(crate) fn proxy_flags() -> [Arg; 9] {
         switch("forwarded-for", "Add the client's address to X-Forwarded-For"),
         text("threads", "N", "Threads of the proxy [default: 1]"),
         text("metrics", "[IP:]PORT", "Serve Prometheus metrics at /metrics, and a readiness probe at /ready"),
+        switch("report-traffic", "Report the counts of calls for lictor traffic [default: true]"),
     ]
 }
 
@@ -182,11 +183,16 @@ impl Flags<'_> {
     }
 
     fn is_on(&self, flag: &str) -> Result<bool, CommandError> {
+        self.switch(flag, false)
+    }
+
+    fn switch(&self, flag: &str, default: bool) -> Result<bool, CommandError> {
         if self.matches.value_source(flag) == Some(ValueSource::CommandLine) {
             return Ok(is_on(self.matches, flag));
         }
         match self.variable(flag).as_deref() {
-            None | Some("" | "0" | "false") => Ok(false),
+            None | Some("") => Ok(default),
+            Some("0" | "false") => Ok(false),
             Some("1" | "true") => Ok(true),
             Some(other) => Err(usage(flag, other, "write true or false")),
         }
@@ -326,15 +332,19 @@ impl Flags<'_> {
         let threads = self.parsed("threads", &format!("write a number from 1 to {THREADS_MAX}"), |text| {
             text.parse::<NonZeroUsize>().ok().filter(|threads| threads.get() <= THREADS_MAX)
         })?;
-        let metrics = self.parsed("metrics", "write PORT or IP:PORT", listen_address)?;
         Ok(Settings {
             response_timeout: RESPONSE_TIMEOUT,
             logs_access: self.is_on("access-log")?,
             adds_forwarded_for: self.is_on("forwarded-for")?,
             threads,
-            metrics,
+            metrics: self.metrics()?,
+            reports_traffic: self.switch("report-traffic", true)?,
             ..Settings::default()
         })
+    }
+
+    fn metrics(&self) -> Result<Option<SocketAddr>, CommandError> {
+        self.parsed("metrics", "write PORT or IP:PORT", listen_address)
     }
 
     /// Options with only those of [`check_flags`].
@@ -370,6 +380,7 @@ impl Flags<'_> {
             weight: self.positive("weight")?,
             zone: self.one("zone"),
             slow_start: self.duration("slow-start", 0)?,
+            metrics: self.metrics()?,
             connect,
             ..self.check_options()?
         };
