@@ -10,7 +10,10 @@ const WIDTH_MAX: usize = 120;
 const TASKS: [(&str, &[&str]); 8] = [
     ("RUN", &["agent", "sidecar", "validate", "reload", "leave"]),
     ("REGISTER AND FIND SERVICES", &["services", "catalog", "watch", "maint", "drain", "sync"]),
-    ("FIND OUT WHAT IS WRONG", &["troubles", "doctor", "health", "check", "changes", "monitor", "info", "debug"]),
+    (
+        "FIND OUT WHAT IS WRONG",
+        &["troubles", "doctor", "traffic", "health", "check", "changes", "monitor", "info", "debug"],
+    ),
     ("STORE AND COORDINATE", &["kv", "lock", "event"]),
     ("SECURE THE CLUSTER", &["secure", "acl", "login", "logout", "tls", "keygen", "keyring"]),
     ("OPERATE THE CLUSTER", &["members", "join", "force-leave", "rtt", "operator", "snapshot", "migrate"]),

@@ -59,6 +59,7 @@ mod sync;
 mod table;
 mod terminal;
 mod tls;
+mod traffic;
 mod troubles;
 mod validate;
 mod verb;
@@ -437,6 +438,7 @@ const VERBS: &[Verb] = &[
             ),
         ],
     ),
+    Verb::Leaf("traffic", "Shows the calls between services, and why they fail", traffic::arguments, traffic::run),
     Verb::Leaf("troubles", "Shows what is wrong, one line for each cause", troubles::arguments, troubles::run),
     Verb::Leaf("validate", "Checks configuration files", validate::arguments, validate::run),
     Verb::Leaf("version", "Prints the version", version::arguments, version::run),

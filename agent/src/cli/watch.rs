@@ -4,6 +4,7 @@
 use super::child::{self, Exit, Program};
 use super::client;
 use super::client::{Client, ClientError, HiddenRows, escape};
+use super::format::Format;
 use super::kv;
 use super::os::process::describe_exit;
 use super::terminal;
@@ -11,12 +12,13 @@ use super::verb::{CommandError, Environment, Output};
 use crate::cli::args::{flag_value, is_on, selector, text};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use lictor_base::backoff::Backoff;
+use lictor_base::cause::cause;
 use lictor_client::rows::ObjectId;
 use lictor_client::{Request, Response, Watch};
 use lictor_config::flags::switch;
 use serde_json::value::RawValue;
 use std::fmt::Display;
-use std::io::Write as _;
+use std::io::{self, Write as _};
 use std::time::Duration;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(180));
@@ -245,6 +247,23 @@ pub(super) fn compact(json: &str) -> String {
         is_significant
     };
     json.chars().filter(|c| keep(c)).collect()
+}
+
+/// Prints one line of JSON, or a table and an empty line. Returns whether standard output is still open.
+pub(super) fn print_update(output: &Output, format: Format) -> Result<bool, CommandError> {
+    let text = String::from_utf8_lossy(&output.stdout);
+    let _ = terminal::stderr().write_all(output.stderr.as_bytes());
+    let printed = match format {
+        _ if text.is_empty() => Ok(()),
+        Format::Json => writeln!(terminal::stdout(), "{}", compact(&text)),
+        // The only control characters in a table are its colours.
+        Format::Pretty => writeln!(io::stdout(), "{text}"),
+    };
+    match printed {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
+        Err(error) => Err(CommandError::Refused(format!("Error writing to standard output: {}", cause(&error)))),
+    }
 }
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {

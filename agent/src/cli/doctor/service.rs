@@ -8,6 +8,7 @@ use super::resolution::resolve;
 use super::target::Location;
 use super::{chain, datacenters, duplicates, ports, related};
 use crate::cli::client::{self, Client, ClientError};
+use crate::cli::traffic;
 use crate::cli::votes::{self, MonitoredCheck};
 use lictor_api::http::wire::WireTrouble;
 use lictor_base::nearest::nearest;
@@ -124,8 +125,31 @@ pub(super) fn examine(
         (report, nodes) = look_up(client, &lookup, caller, &dns, access);
     }
 
+    if access.has_catalog {
+        note_traffic(client, &lookup.service, caller, &mut report);
+    }
     related::add(machine.findings, &lookup.service, &nodes, &mut report);
     report
+}
+
+/// Lists the calls of the caller, or without one those that fail. Reports are optional, so their absence is only a note.
+fn note_traffic(client: &Client, name: &str, caller: Option<&str>, report: &mut Report) {
+    let mut traffic = match traffic::read(client, caller, Some(name)) {
+        Ok(traffic) => traffic,
+        Err(error) => return report.notes.extend(caller.map(|_| format!("The reported calls are unknown: {error}"))),
+    };
+    traffic.rows.retain(|flow| caller.is_some() || flow.failing);
+    traffic.rows.truncate(LISTED_MAX);
+
+    if !traffic.rows.is_empty() {
+        report.notes.push("Calls of the last minute, from `lictor traffic`:".to_owned());
+        report.notes.extend(traffic::flow_table(&traffic.rows, false).lines().map(|line| format!("  {line}")));
+    } else if caller.is_some() && traffic.incomplete.is_empty() {
+        report.notes.push(traffic::NO_REPORTS.to_owned());
+    }
+    if caller.is_some() {
+        report.notes.extend(traffic.incomplete.iter().map(|reason| format!("Reported calls may be missing. {reason}")));
+    }
 }
 
 fn service_names(client: &Client) -> Vec<String> {

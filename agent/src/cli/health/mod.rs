@@ -6,15 +6,14 @@ mod report;
 use super::args::{flag_value, flag_values, is_on, texts};
 use super::client::{self, Client, ClientError};
 use super::format::{self, Format};
+use super::troubles;
 use super::verb::{CommandError, Environment, Output};
 use super::watch::{self, WatchQuery, Watcher};
-use super::{terminal, troubles};
 use crate::cli::votes::{self, MonitoredCheck};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgMatches, Command};
 use instance::Instance;
 use lictor_api::http::wire::{ServiceHealth, WireTrouble};
-use lictor_base::cause::cause;
 use lictor_catalog::model::{Status, Token, folded};
 use lictor_client::rows::HealthEntry;
 use lictor_config::flags::switch;
@@ -22,7 +21,6 @@ use report::{Report, Verdicts};
 use serde::Deserialize;
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Write};
 use uuid::Uuid;
 
 const ALL_INSTANCES: &str = "/v1/health/services";
@@ -202,23 +200,9 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         if last.as_ref() == Some(&output) {
             continue;
         }
-        match print_update(&output, format) {
-            Ok(()) => last = Some(output),
-            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(Output::default()),
-            Err(error) => {
-                return Err(CommandError::Refused(format!("Error writing to standard output: {}", cause(&error))));
-            }
+        if !watch::print_update(&output, format)? {
+            return Ok(Output::default());
         }
-    }
-}
-
-/// Prints one line of JSON, or a table and an empty line.
-fn print_update(output: &Output, format: Format) -> io::Result<()> {
-    let text = String::from_utf8_lossy(&output.stdout);
-    let _ = terminal::stderr().write_all(output.stderr.as_bytes());
-    match format {
-        Format::Json => writeln!(terminal::stdout(), "{}", watch::compact(&text)),
-        // The only control characters in a table are its colours.
-        Format::Pretty => writeln!(io::stdout(), "{text}"),
+        last = Some(output);
     }
 }
