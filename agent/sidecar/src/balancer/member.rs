@@ -1,6 +1,6 @@
 //! What the balancer has observed of one instance.
 
-use super::{Averages, Fault, Instance, MemberId, OUTCOME_LIFETIME, Outcome, Results};
+use super::{Averages, Fault, HANG_FACTOR, HANG_MIN, Instance, MemberId, OUTCOME_LIFETIME, Outcome, Results};
 use lictor_base::time::Instant;
 use std::time::Duration;
 
@@ -50,8 +50,10 @@ pub(super) struct Member<T> {
     picked_at: Instant,
     /// When it last responded. The start of a stream does not count, since an instance may hang after it.
     pub(super) responded_at: Instant,
+    /// Since when attempts have been in progress without any response or connection.
+    silent_since: Option<Instant>,
     /// The moving average in seconds.
-    latency: Option<f64>,
+    pub(super) latency: Option<f64>,
     /// The next sample replaces the average.
     latency_expired: bool,
     failures: u32,
@@ -79,6 +81,7 @@ impl<T> Member<T> {
             added_at,
             picked_at: Instant(0),
             responded_at: Instant(0),
+            silent_since: None,
             latency: None,
             latency_expired: false,
             failures: 0,
@@ -119,6 +122,20 @@ impl<T> Member<T> {
             self.suspicion = None;
         }
         self.active += 1;
+        self.silent_since.get_or_insert(now);
+    }
+
+    pub(super) const fn release(&mut self) {
+        self.active -= 1;
+        if self.active == 0 {
+            self.silent_since = None;
+        }
+    }
+
+    /// Whether it has been silent for much longer than its own responses take.
+    pub(super) fn seems_to_hang(&self, now: Instant) -> bool {
+        let usual = self.latency.map_or(HANG_MIN, Duration::from_secs_f64);
+        self.silent_since.is_some_and(|since| now.since(since) >= HANG_MIN.max(usual * HANG_FACTOR))
     }
 
     pub(super) fn observe(&mut self, now: Instant, outcome: Outcome) {
@@ -133,6 +150,10 @@ impl<T> Member<T> {
         if !matches!(outcome, Outcome::Started(_) | Outcome::Failure(_) | Outcome::Abandoned(_)) {
             self.responded_at = now;
         }
+        if !matches!(outcome, Outcome::Failure(_) | Outcome::Abandoned(_)) {
+            self.silent_since = None;
+        }
+
         match outcome {
             Outcome::Started(latency) => {
                 // A started stream may still hang, so it does not usually reset the failures. But a connection can last

@@ -2,6 +2,9 @@
 //!
 //! [`Balancer::pick`] draws two instances by weight. It takes the first, unless the second is less loaded or clearly
 //! faster. So idle instances get traffic in proportion to their weights, and noise in their latencies does not matter.
+//! An instance that is lighter than others, such as a canary, must not earn traffic by being fast. So if one of the two is
+//! lighter, the first is kept unless it hangs, or is clearly slower than half of the total weight.
+//!
 //! Each pick must be followed by [`Balancer::release`], and may be followed by [`Balancer::report`] before that.
 //!
 //! An instance with five failures in a row is ejected, and is a *suspect* until it serves again. After the ejection it
@@ -76,6 +79,14 @@ struct Candidate {
     weight: u64,
 }
 
+/// What candidates of different weights are compared with.
+#[derive(Clone, Copy, Debug)]
+struct Weighting {
+    heaviest: u16,
+    /// In seconds: the latency that half of the total weight achieves.
+    median_latency: f64,
+}
+
 /// The instances of one upstream, each with a value `T` of the caller.
 pub(crate) struct Balancer<T> {
     /// Sorted by id.
@@ -86,6 +97,8 @@ pub(crate) struct Balancer<T> {
     /// Cached, so that a pick takes logarithmic time.
     candidates: Vec<Candidate>,
     refresh_at: Instant,
+    /// Set if the candidates have different weights in the catalog.
+    weighting: Option<Weighting>,
     /// The moving average of all instances.
     usual_latency: Option<Duration>,
     /// When any instance last completed an exchange.
@@ -106,6 +119,7 @@ impl<T> Balancer<T> {
             slow_start,
             candidates: Vec::new(),
             refresh_at: Instant(0),
+            weighting: None,
             usual_latency: None,
             completed_at: None,
             recent: RecentAttempts::default(),
@@ -253,7 +267,7 @@ impl<T> Balancer<T> {
 
     pub(crate) fn release(&mut self, id: MemberId) {
         if let Some(position) = self.position(id) {
-            self.members[position].active -= 1;
+            self.members[position].release();
         }
     }
 
@@ -312,7 +326,36 @@ impl<T> Balancer<T> {
             self.candidates.push(Candidate { member: position, start, weight });
             start += weight;
         }
+        self.weighting = self.compute_weighting();
         self.refresh_at = if tried.is_empty() { now + REFRESH_INTERVAL } else { Instant(0) };
+    }
+
+    fn compute_weighting(&self) -> Option<Weighting> {
+        let members = || self.candidates.iter().map(|candidate| &self.members[candidate.member]);
+        let heaviest = members().map(|member| member.instance.weight).max()?;
+        if members().all(|member| member.instance.weight == heaviest) {
+            return None;
+        }
+
+        let latencies = members().map(|member| (member.latency.unwrap_or(f64::INFINITY), member.instance.weight));
+        let mut latencies = Vec::from_iter(latencies);
+        latencies.sort_unstable_by(|(latency, _), (other, _)| latency.total_cmp(other));
+        let total: u64 = latencies.iter().map(|(_, weight)| u64::from(*weight)).sum();
+        let mut covered = 0;
+        let (median_latency, _) = latencies.into_iter().find(|(_, weight)| {
+            covered += u64::from(*weight);
+            2 * covered >= total
+        })?;
+        Some(Weighting { heaviest, median_latency })
+    }
+
+    /// Whether the first draw stands, so that lighter instances get their share and no more.
+    fn keeps_share(&self, now: Instant, first: &Member<T>, second: &Member<T>) -> bool {
+        self.weighting.is_some_and(|Weighting { heaviest, median_latency }| {
+            first.instance.weight.min(second.instance.weight) < heaviest
+                && first.latency.is_none_or(|latency| latency <= median_latency * LATENCY_TOLERANCE)
+                && !first.seems_to_hang(now)
+        })
     }
 
     fn candidate_at(&self, point: u64) -> Candidate {
@@ -320,10 +363,14 @@ impl<T> Balancer<T> {
     }
 
     fn is_better(&self, now: Instant, second: Candidate, first: Candidate) -> bool {
+        if self.keeps_share(now, &self.members[first.member], &self.members[second.member]) {
+            return false;
+        }
         // An instance that fails quickly would look both idle and fast.
         if self.members[second.member].error_rate > self.members[first.member].error_rate + ERROR_TOLERANCE {
             return false;
         }
+
         let latency = |candidate: Candidate| self.members[candidate.member].latency(now);
         let load = |candidate: Candidate, more: u32| {
             f64::from(self.members[candidate.member].active + more) / candidate.weight as f64

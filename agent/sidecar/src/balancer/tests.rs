@@ -73,6 +73,41 @@ fn instances_get_traffic_by_weight() {
     }
 }
 
+fn weighted(seed: u64, weights: &[u16]) -> Simulation {
+    Simulation::new(seed, (0..).zip(weights).map(|(port, weight)| Instance { weight: *weight, ..instance(port) }))
+}
+
+#[test]
+fn a_lighter_instance_gets_only_its_share_however_fast_it_is() {
+    for seed in SEEDS {
+        for (weights, share) in [(&[1, 9][..], 0.1), (&[1, 9, 9], 1.0 / 19.0), (&[1, 1, 8], 0.1)] {
+            for (rate, latency) in [(20, 20 * MS), (1000, 20 * MS), (200, SECOND)] {
+                let latency = |port| Some(if port == 0 { MS / 10 } else { latency });
+                let shares = weighted(seed, weights).run(rate, 20_000 / rate, latency);
+                assert!((shares[0] - share).abs() < 0.015, "seed {seed}, {weights:?} at {rate}/s: {shares:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn slow_hanging_and_failing_instances_are_avoided_whatever_their_weight() {
+    for seed in SEEDS {
+        for (weights, latency) in [
+            (&[1, 9][..], Some(800 * MS)),
+            (&[9, 9, 1], Some(800 * MS)),
+            (&[4, 2, 2], Some(800 * MS)),
+            (&[9, 1], Some(600 * SECOND)),
+            (&[9, 1], None),
+        ] {
+            let mut simulation = weighted(seed, weights);
+            simulation.run(200, 2, |_| Some(5 * MS));
+            let shares = simulation.run(200, 30, |port| if port == 0 { latency } else { Some(5 * MS) });
+            assert!(shares[0] < 0.03, "seed {seed}, {weights:?}, {latency:?}: {shares:?}");
+        }
+    }
+}
+
 #[test]
 fn a_slow_instance_is_avoided_until_it_recovers() {
     for seed in SEEDS {
