@@ -219,6 +219,28 @@
  */
 
 /**
+ * @typedef {object} Traffic
+ * @property {TrafficRow[]} Rows
+ * @property {string[]} Incomplete Why reported calls may be missing.
+ */
+
+/**
+ * The calls from one caller to one target.
+ * @typedef {object} TrafficRow
+ * @property {string} From Empty for a sidecar without a service.
+ * @property {string} FromNode
+ * @property {string} Service Empty for names that have never had an instance.
+ * @property {string} To The service with its subset and datacenter.
+ * @property {boolean} TCP
+ * @property {number} Sidecars With 0, only the denied calls are known.
+ * @property {Record<'OK' | 'ClientErrors' | 'ServerErrors' | 'Undelivered' | 'Denied', number>} Rates Per second.
+ * @property {boolean} Failing
+ * @property {string} P50
+ * @property {string} P99
+ * @property {string} LastFailure
+ */
+
+/**
  * @typedef {object} Session
  * @property {string} ID
  * @property {string} Name

@@ -1,4 +1,4 @@
-// One service: its instances, routes, intentions, dependencies and changes.
+// One service: its instances, calls, routes, intentions, dependencies and changes.
 
 import { isCallerTrouble } from '../api/callers.js';
 import { queryIntentions } from '../api/mesh.js';
@@ -21,6 +21,7 @@ import { intentionDecision, intentionLink } from '../components/intention-table.
 import { routeDiagram } from '../components/routes.js';
 import { notFound } from '../components/sign-in.js';
 import { STATUSES } from '../components/status.js';
+import { failureMark, queryTraffic, trafficSection } from '../components/traffic.js';
 import { briefTroubleCard, isServiceDown, troubleCards } from '../components/trouble.js';
 import { voteSection } from '../components/votes.js';
 import { html } from '../dom.js';
@@ -28,7 +29,7 @@ import { AGENT_CHECK, pluralize } from '../format.js';
 import { pageUrl, withQuery } from '../router.js';
 import { datacenterQuery, dnsSuffix, instanceKey, instancesOf } from '../store.js';
 
-/** @import { Dependency, Instance, Trouble } from '../api/types.js' */
+/** @import { Dependency, Instance, TrafficRow, Trouble } from '../api/types.js' */
 
 const MAX_INTENTIONS = 20;
 const MAX_CALLING_NODES = 20;
@@ -66,6 +67,7 @@ export function serviceView(name) {
       'Node',
       troubles,
     ),
+    trafficSection(name),
     routeDiagram(name),
     voteSection('service', name),
     intentions(name),
@@ -132,8 +134,9 @@ function intentions(name) {
  */
 function dependencies(name) {
   const topology = queryTopology(name);
-  const downstreams = topology?.Downstreams ?? [];
-  const upstreams = topology?.Upstreams ?? [];
+  const rows = queryTraffic(name)?.rows ?? [];
+  const downstreams = withCalls(topology?.Downstreams ?? [], rows, name, 'From');
+  const upstreams = withCalls(topology?.Upstreams ?? [], rows, name, 'Service');
   const nodes = topology?.UnidentifiedNodes ?? [];
   const callers = [...downstreams.map(dependency), ...nodes.slice(0, MAX_CALLING_NODES).map(callingNode)];
   if (!callers.length && !upstreams.length) {
@@ -154,13 +157,30 @@ function dependencies(name) {
   );
 }
 
+/**
+ * The dependencies on one side, each with its reported calls. Those that only the reports show are added.
+ * @param {Dependency[]} known
+ * @param {TrafficRow[]} rows
+ * @param {string} name The service that is shown.
+ * @param {'From' | 'Service'} side The field of a row that names the dependency.
+ */
+function withCalls(known, rows, name, side) {
+  const ownSide = side === 'From' ? 'Service' : 'From';
+  const own = rows.filter((row) => row[side] && row[ownSide].toLowerCase() === name.toLowerCase());
+  const calls = Map.groupBy(own, (row) => row[side].toLowerCase());
+  /** @type {Map<string, Dependency>} */
+  const services = new Map(known.map((service) => [service.Name.toLowerCase(), service]));
+  calls.forEach((group, key) => services.set(key, { Name: services.get(key)?.Name ?? group[0][side] }));
+  return Array.from(services, ([key, service]) => ({ ...service, calls: calls.get(key) ?? [] }));
+}
+
 /** @param {string} name A node on which no service could be identified as the caller. */
 function callingNode(name) {
   return html('p', mutedText('used from '), resourceLink('nodes', name));
 }
 
-/** @param {Dependency} service */
-function dependency({ Name: name, Probable: isProbable }) {
+/** @param {Dependency & {calls: TrafficRow[]}} service */
+function dependency({ Name: name, Probable: isProbable, calls }) {
   const isVisible = instancesOf(name).length > 0 || troublesOf(name).length > 0;
   return html(
     isProbable ? 'p.probable' : 'p',
@@ -168,5 +188,6 @@ function dependency({ Name: name, Probable: isProbable }) {
     ' ',
     isVisible ? healthLabel(healthOf(name)) : '(no visible instance)',
     isProbable && mutedText(' (probable)'),
+    failureMark(calls),
   );
 }

@@ -1,6 +1,6 @@
 //! The callers of a service: the failures that they report, and those that are only inferred.
 
-use super::{Site, browser, inspect};
+use super::{Browser, Site, browser, inspect};
 use crate::support::cluster::{Cluster, until};
 use crate::support::dig;
 use serde_json::json;
@@ -34,6 +34,38 @@ async fn an_instance_that_fails_its_callers_is_marked_in_every_view() {
         assert_eq!(browser.value("/_callers|unlisted|lictor-reporters/.test(main.innerText)"), false, "{name}");
         inspect(&mut browser, &format!("callers-{name}"), text);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+async fn a_failing_call_appears_and_disappears() {
+    let cluster = Cluster::new();
+    let mut browser = browser(&cluster);
+    let site = Site::new(&cluster, 1, &[]).await;
+    for service in ["api", "web"] {
+        site.register(service, "shop-1", "passing", "").await;
+    }
+    site.open(&mut browser, "services/api");
+    browser.shows("No sidecar has reported calls");
+
+    // A report expires after 30 s, and a busy machine may need that long for the inspection.
+    let report = async |undelivered: u32, browser: &mut Browser, text: &str| {
+        let calls = json!({
+            "Service": "api", "Subset": "<b>v2</b>", "Calls": 120, "Undelivered": undelivered,
+            "LastFailure": "no healthy instance",
+        });
+        until(text, async || {
+            site.put("health/traffic", json!({"Service": "web", "WindowMs": 60_000, "Targets": [calls]})).await;
+            (browser.value(&format!("main.innerText.includes({})", json!(text))) == true).then_some(())
+        })
+        .await;
+    };
+    report(90, &mut browser, "75 % of calls fail").await;
+    report(90, &mut browser, "Calls undelivered").await;
+    inspect(&mut browser, "traffic", "<b>v2</b>.api");
+
+    report(0, &mut browser, "0 %\t0 %\t0 %").await;
+    browser.until("!/calls fail|no healthy instance|Calls undelivered/.test(main.innerText)");
 }
 
 #[tokio::test(flavor = "multi_thread")]

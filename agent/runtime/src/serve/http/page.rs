@@ -57,6 +57,7 @@ const FILES: &[(&str, &[u8])] = embed![
     "components/sign-in.js",
     "components/status.js",
     "components/table.js",
+    "components/traffic.js",
     "components/trouble.js",
     "components/upkeep.js",
     "components/votes.js",
