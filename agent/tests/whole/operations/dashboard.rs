@@ -1,6 +1,6 @@
 //! The metrics that the dashboard and the alerts in `dist/monitoring` rely on.
 
-use crate::support::cluster::{Agent, Cluster, until, write};
+use crate::support::cluster::{Agent, Cluster, send_request, until, write};
 use crate::support::production::Secure;
 use lictor_api::ca::agents::{self, CaOptions};
 use serde_json::{Value, json};
@@ -28,9 +28,11 @@ async fn dashboard_and_alerts_show_metrics_that_there_are() {
     );
     cluster.leader(std::slice::from_ref(&agent)).await;
     // Some are those of a leader, which has to settle first.
+    let report = json!({"Service": "web", "WindowMs": 1000, "Targets": [{"Service": "api", "Calls": 1}]});
     let shown = until("the leader's metrics", async || {
+        send_request(&cluster, &agent, "", "PUT", "/v1/health/traffic", &report).await;
         let (_, shown) = cluster.get(&agent, "/v1/agent/metrics?format=prometheus").await.ok()?;
-        ["consul_autopilot_failure_tolerance", "certificate-expiring", "consul_lictor_tls_expiring 1"]
+        ["consul_autopilot_failure_tolerance", "certificate-expiring", "consul_lictor_tls_expiring 1", "traffic_rate"]
             .iter()
             .all(|text| shown.contains(text))
             .then_some(shown)
