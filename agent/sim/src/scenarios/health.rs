@@ -3,6 +3,7 @@
 
 mod callers;
 mod fleet;
+mod traffic;
 
 use crate::net::Endpoint;
 use crate::production::Token;

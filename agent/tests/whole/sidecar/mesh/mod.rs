@@ -1,5 +1,6 @@
 //! The built-in proxy in a production cluster, through client agents and with service identities as tokens.
 
+mod calls;
 mod commands;
 mod envoy;
 mod intentions;
