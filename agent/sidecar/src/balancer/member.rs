@@ -10,6 +10,8 @@ const LATENCY_FLOOR: f64 = 0.001;
 const SMOOTHING: f64 = 0.125;
 /// A sample counts as at most this multiple of the average, so that one slow request does not make an instance slow.
 const SAMPLE_LIMIT: f64 = 4.0;
+/// The number of samples by which a change of the latency is judged.
+const HISTORY_MAX: f64 = 1024.0;
 /// An instance that was not picked for this long is measured anew. This is how a slow instance recovers.
 const LATENCY_LIFETIME: Duration = Duration::from_secs(2);
 /// Consecutive failures that make an outlier.
@@ -54,6 +56,8 @@ pub(super) struct Member<T> {
     silent_since: Option<Instant>,
     /// The moving average in seconds.
     pub(super) latency: Option<f64>,
+    /// The mean of about the last [`HISTORY_MAX`] samples in seconds, and their number.
+    history: (f64, f64),
     /// The next sample replaces the average.
     latency_expired: bool,
     failures: u32,
@@ -83,6 +87,7 @@ impl<T> Member<T> {
             responded_at: Instant(0),
             silent_since: None,
             latency: None,
+            history: (0.0, 0.0),
             latency_expired: false,
             failures: 0,
             failed_at: Instant(0),
@@ -132,10 +137,12 @@ impl<T> Member<T> {
         }
     }
 
-    /// Whether it has been silent for much longer than its own responses take.
-    pub(super) fn seems_to_hang(&self, now: Instant) -> bool {
-        let usual = self.latency.map_or(HANG_MIN, Duration::from_secs_f64);
-        self.silent_since.is_some_and(|since| now.since(since) >= HANG_MIN.max(usual * HANG_FACTOR))
+    /// Whether it is silent for, or responds after, much more than its own responses used to take.
+    pub(super) fn has_slowed(&self, now: Instant) -> bool {
+        let (mean, count) = self.history;
+        let usual = if count > 0.0 { Duration::from_secs_f64(mean) } else { HANG_MIN };
+        let silence = self.silent_since.map(|since| now.since(since));
+        silence.max(self.latency(now).map(Duration::from_secs_f64)) >= Some(HANG_MIN.max(usual * HANG_FACTOR))
     }
 
     pub(super) fn observe(&mut self, now: Instant, outcome: Outcome) {
@@ -211,6 +218,10 @@ impl<T> Member<T> {
         let smoothed = average.map(|average| average + SMOOTHING * (sample.min(average * SAMPLE_LIMIT) - average));
         self.latency = Some(smoothed.unwrap_or(sample));
         self.latency_expired = false;
+
+        let (mean, count) = &mut self.history;
+        *count = HISTORY_MAX.min(*count + 1.0);
+        *mean += (sample - *mean) / *count;
     }
 
     pub(super) const fn is_outlier(&self) -> bool {

@@ -3,7 +3,7 @@
 //! [`Balancer::pick`] draws two instances by weight. It takes the first, unless the second is less loaded or clearly
 //! faster. So idle instances get traffic in proportion to their weights, and noise in their latencies does not matter.
 //! An instance that is lighter than others, such as a canary, must not earn traffic by being fast. So if one of the two is
-//! lighter, the first is kept unless it hangs, or is clearly slower than half of the total weight.
+//! lighter, the first is kept unless it is clearly slower than it used to be, or than half of the total weight.
 //!
 //! Each pick must be followed by [`Balancer::release`], and may be followed by [`Balancer::report`] before that.
 //!
@@ -354,7 +354,7 @@ impl<T> Balancer<T> {
         self.weighting.is_some_and(|Weighting { heaviest, median_latency }| {
             first.instance.weight.min(second.instance.weight) < heaviest
                 && first.latency.is_none_or(|latency| latency <= median_latency * LATENCY_TOLERANCE)
-                && !first.seems_to_hang(now)
+                && !first.has_slowed(now)
         })
     }
 

@@ -97,6 +97,8 @@ fn slow_hanging_and_failing_instances_are_avoided_whatever_their_weight() {
             (&[1, 9][..], Some(800 * MS)),
             (&[9, 9, 1], Some(800 * MS)),
             (&[4, 2, 2], Some(800 * MS)),
+            (&[9, 1], Some(800 * MS)),
+            (&[2, 1], Some(800 * MS)),
             (&[9, 1], Some(600 * SECOND)),
             (&[9, 1], None),
         ] {
