@@ -7,7 +7,7 @@ use crate::metrics::{Counters, Report};
 use crate::options::UpstreamOptions;
 use crate::proxy::names::{Name, Port, RegisteredPorts};
 use crate::proxy::{Connections, Connector, Endpoint, Peer, UploadWait};
-use crate::settings::UpstreamSpec;
+use crate::settings::{Protocol, UpstreamSpec};
 use crate::traffic::{Calls, Failure};
 use http::StatusCode;
 use lictor_base::rng::Rng;
@@ -524,7 +524,10 @@ impl Lease {
             _ if !is_first => {}
             // No response follows that would count this call.
             Outcome::Abandoned(_) => {
-                state.calls.count_request();
+                match self.upstream.spec.protocol {
+                    Protocol::Tcp => state.calls.count_connection(),
+                    Protocol::Http => state.calls.count_request(),
+                }
                 state.calls.count_undelivered(Failure::Abandoned(self.endpoint.address.clone()));
             }
             Outcome::Failure(Fault::Connect | Fault::Broken | Fault::Timeout) => {}

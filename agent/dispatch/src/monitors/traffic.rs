@@ -17,7 +17,7 @@ use lictor_api::http::{self, traffic};
 use lictor_base::list::examples;
 use lictor_base::time::Instant;
 use lictor_catalog::acl::{Access, RecordingAuthorizer, Resource};
-use lictor_catalog::mesh::{ConfigEntry, Kind, or};
+use lictor_catalog::mesh::{WILDCARD, or};
 use lictor_catalog::model::folded;
 use lictor_catalog::shared_node::SHARED_NODE;
 use lictor_catalog::{Authorizer, Service, Store};
@@ -59,6 +59,11 @@ fn record<H: Host>(host: &H, view: &View, call: &Call, caller: &Caller) -> Resul
         service => caller.may.service_read(service),
     });
 
+    let datacenter = &host.facts().config.datacenter;
+    for target in report.targets.iter_mut().filter(|target| target.datacenter.eq_ignore_ascii_case(datacenter)) {
+        target.datacenter.clear();
+    }
+
     // Through a load balancer, one sidecar would count once for each server.
     let agent = call.agent.as_ref().unwrap_or_else(|| &host.facts().node_name);
     let node = if call.params.has(AT_SHARED_PORT) { SHARED_NODE } else { agent };
@@ -80,8 +85,14 @@ fn list<H: Host>(host: &H, view: &View, call: &Call, caller: &Caller) -> Reply {
     let summary = host.state().monitoring().traffic_summary(view, host.now());
     let permissions = RecordingAuthorizer::new(&caller.may);
     let [service, from] = ["service", "from"].map(|name| call.params.get(name).map(folded));
+    // An unreadable name is always marked as filtered, or the mark would tell whether such calls exist.
+    let reads_names = ["service", "from"]
+        .into_iter()
+        .filter_map(|name| call.params.get(name))
+        .all(|name| permissions.service_read(name));
     let is_selected = |flow: &&Flow| {
-        service.as_ref().is_none_or(|name| *name == folded(&flow.service))
+        reads_names
+            && service.as_ref().is_none_or(|name| *name == folded(&flow.service))
             && from.as_ref().is_none_or(|name| matches!(&flow.source, Source::Service(own) if *name == folded(own)))
             && is_visible(flow, &permissions)
     };
@@ -205,10 +216,15 @@ impl<'a> Addresses<'a> {
 /// Whether the operator has declared that these calls may fail: by a minimum of 0, or by an intention for this caller.
 /// Envoy reports no denials, so the intention is also read here.
 fn is_declared(store: &Store, caller: &str, flow: &Flow) -> bool {
-    let entry = store.config_entries().get(Kind::ServiceIntentions, &flow.service).map(|row| &*row.entry);
-    let is_denied = matches!(entry, Some(ConfigEntry::ServiceIntentions(intentions))
-        if intentions.sources.iter().any(|source| source.name == caller && source.action == "deny"));
-    (flow.is_in_mesh && is_denied) || store.is_optional(&folded(&flow.service))
+    let intentions = store.config_entries().service_intentions(&flow.service);
+    let mut sources = intentions.into_iter().flat_map(|intentions| &intentions.sources);
+    let is_denied = if flow.sidecars == 0 {
+        // Without the caller's report, the requests that permissions deny may be few among many.
+        sources.any(|source| source.name == WILDCARD && !source.permissions.is_empty())
+    } else {
+        flow.is_in_mesh && sources.any(|source| source.name == caller && source.action == "deny")
+    };
+    is_denied || (flow.datacenter.is_empty() && store.is_optional(&folded(&flow.service)))
 }
 
 /// One warning for each pair of services whose calls are mostly undelivered. `recorder` notes the hidden ones.
@@ -233,14 +249,11 @@ pub(super) fn warnings<H: Host>(host: &H, caller: &Caller, recorder: &RecordingA
         let output = examples(flows.iter().map(|flow| describe(source, flow, &addresses.last_failure(flow))));
         troubles.push(WireTrouble::of_undelivered(subject, source, service, output));
     }
-    if pairs.len() > WARNINGS_MAX {
-        let output = format!("Calls are undelivered between more than {WARNINGS_MAX} pairs of services.");
-        troubles.push(WireTrouble::of_visibility(
-            "more-reports",
-            "Reports incomplete",
-            output,
-            "Run `lictor traffic`.",
-        ));
+    if pairs.len() > WARNINGS_MAX || summary.has_overflowed {
+        let output =
+            "Calls may be undelivered between further services: there are too many reports to list or to hold.";
+        let remedy = "Run `lictor traffic`.";
+        troubles.push(WireTrouble::of_visibility("more-reports", "Reports incomplete", output.to_owned(), remedy));
     }
     troubles
 }

@@ -11,8 +11,9 @@ use crate::cli::client::{self, Client, ClientError};
 use crate::cli::traffic;
 use crate::cli::votes::{self, MonitoredCheck};
 use lictor_api::http::wire::WireTrouble;
+use lictor_api::http::wire::traffic::WireTraffic;
 use lictor_base::nearest::nearest;
-use lictor_catalog::model::{ConditionKind, Status};
+use lictor_catalog::model::{ConditionKind, Status, folded};
 use lictor_client::Request;
 use lictor_client::rows::{Check, HealthEntry, Service};
 use serde::de::IgnoredAny;
@@ -134,10 +135,25 @@ pub(super) fn examine(
 
 /// Lists the calls of the caller, or without one those that fail. Reports are optional, so their absence is only a note.
 fn note_traffic(client: &Client, name: &str, caller: Option<&str>, report: &mut Report) {
-    let mut traffic = match traffic::read(client, caller, Some(name)) {
-        Ok(traffic) => traffic,
-        Err(error) => return report.notes.extend(caller.map(|_| format!("The reported calls are unknown: {error}"))),
-    };
+    // In the mesh, calls are counted under the services that the chain leads to.
+    let targets = chain::of_service(client, name).into_iter().flat_map(|chain| chain.targets.into_values());
+    let services = BTreeSet::from_iter(
+        targets.map(|target| target.service).chain([name.to_owned()]).map(|name| folded(&name).into_owned()),
+    );
+    let mut traffic = WireTraffic::default();
+    for service in services {
+        match traffic::read(client, caller, Some(&service)) {
+            Ok(WireTraffic { rows, incomplete, .. }) => {
+                traffic.rows.extend(rows);
+                traffic.incomplete.extend(incomplete);
+            }
+            Err(error) => {
+                return report.notes.extend(caller.map(|_| format!("The reported calls are unknown: {error}")));
+            }
+        }
+    }
+    traffic.incomplete.sort();
+    traffic.incomplete.dedup();
     traffic.rows.retain(|flow| caller.is_some() || flow.failing);
     traffic.rows.truncate(LISTED_MAX);
 

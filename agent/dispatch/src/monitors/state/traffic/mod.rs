@@ -115,7 +115,8 @@ impl TrafficTable {
         let sidecars = self.accounts.get(&token).map_or(0, |account| account.reports.len());
         let seconds = self.token_rate.map_or(0.0, |rate| sidecars as f64 / rate);
         let mut interval = Duration::from_secs_f64(seconds).clamp(INTERVAL, INTERVAL_MAX);
-        if self.is_early(now) {
+        let is_empty = report.targets.is_empty() && report.denials.is_empty();
+        if self.is_early(now) && !is_empty {
             // The table does not show the size of the fleet yet.
             interval = interval.max(Duration::from_millis(report.interval_ms.into()).min(INTERVAL_MAX));
             self.inherited_interval = self.inherited_interval.max(Duration::from_millis(report.interval_ms.into()));
@@ -123,7 +124,7 @@ impl TrafficTable {
 
         let sidecar = (Arc::clone(&node), report.service.clone(), report.id.clone());
         self.remove(token, &sidecar);
-        if report.targets.is_empty() && report.denials.is_empty() {
+        if is_empty {
             return Ok(INTERVAL);
         }
 
