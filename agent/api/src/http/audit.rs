@@ -6,6 +6,7 @@ use super::handler::json;
 use super::properties::Property;
 use super::route::Route;
 use crate::call::{Call, Method, Reply};
+use lictor_base::boolean::parse_bool;
 use lictor_base::json::Object;
 use lictor_catalog::mesh::IntentionChange;
 use lictor_catalog::{AclCommand, AclKey, Command, MeshCommand, PreparedCommand, Store};
@@ -21,7 +22,7 @@ const SUBJECTS_MAX: usize = super::txn::OPS_MAX;
 const TEXT_MAX: usize = 512;
 
 /// The routes about one object: how their paths begin, its kind, and the fields with its name and its ID.
-const OBJECTS: [(&str, &str, &str, &str); 15] = [
+const OBJECTS: [(&str, &str, &str, &str); 16] = [
     ("/v1/acl/auth-method", "auth-method", "Name", "Name"),
     ("/v1/acl/binding-rule", "binding-rule", "BindName", "ID"),
     ("/v1/acl/bootstrap", "acl-token", "", "AccessorID"),
@@ -32,6 +33,7 @@ const OBJECTS: [(&str, &str, &str, &str); 15] = [
     ("/v1/acl/token", "acl-token", "", "AccessorID"),
     ("/v1/agent/check/", "check", "Name", "ID"),
     ("/v1/agent/drain/service/", "drain", "", ""),
+    ("/v1/agent/maintenance", "maintenance", "", ""),
     ("/v1/agent/service/maintenance/", "maintenance", "", ""),
     ("/v1/agent/service/", "service", "Name", "ID"),
     ("/v1/catalog/instances/", "service", "", ""),
@@ -79,8 +81,9 @@ impl Subjects {
             return None;
         }
         let template = route.pattern.template();
-        let is_deletion =
-            call.method == Method::Delete || ["deregister", "destroy"].iter().any(|verb| template.contains(verb));
+        let is_deletion = call.method == Method::Delete
+            || ["deregister", "destroy"].iter().any(|verb| template.contains(verb))
+            || (template.contains("maintenance") && call.params.get("enable").and_then(parse_bool) == Some(false));
         let action = if is_deletion { Action::Delete } else { Action::Write };
 
         let mut subjects = Self::default();

@@ -54,7 +54,7 @@ pub(super) enum InvalidDocument {
     NoKind,
     #[error("unknown {what} {name:?}{}", .near.map(|near| format!("; did you mean {near:?}?")).unwrap_or_default())]
     Unknown { what: &'static str, name: String, near: Option<&'static str> },
-    #[error("{0} is written twice, in two spellings; leave one out")]
+    #[error("{0} is written twice; a file has one document, with each field once")]
     Twice(String),
     #[error("it needs {0}")]
     Missing(&'static str),
@@ -75,6 +75,7 @@ impl From<DocumentError> for InvalidDocument {
             DocumentError::Syntax { line, column, message } if message.contains("a text is written") => {
                 Self::BareWord { line, column }
             }
+            DocumentError::Repeated(name) => Self::Twice(name),
             error => Self::Syntax(error),
         }
     }
@@ -83,9 +84,9 @@ impl From<DocumentError> for InvalidDocument {
 impl From<Reply> for InvalidDocument {
     fn from(refusal: Reply) -> Self {
         let text = String::from_utf8_lossy(&refusal.body);
-        Self::Refused(
-            text.trim_start_matches("Request decode failed: ").trim_start_matches("json: ").trim_end().to_owned(),
-        )
+        // These describe a request, of which there is none yet.
+        let prefixes = ["Request decode failed: ", "json: ", "raft apply failed: "];
+        Self::Refused(prefixes.into_iter().fold(text.trim_end(), str::trim_start_matches).to_owned())
     }
 }
 

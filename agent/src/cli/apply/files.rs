@@ -70,6 +70,8 @@ enum Problem {
     NotRegular,
     #[error("it is a symbolic link, which could publish any file; put the file itself there")]
     Link,
+    #[error("it is a broken link, and may have led to documents; repair or remove it")]
+    BrokenLink,
     #[error("its name is not UTF-8; rename it")]
     NotUtf8,
     #[error("it lies more than {DEPTH_MAX} directories deep, or in a loop of links")]
@@ -284,7 +286,12 @@ fn walk(walker: WalkDir, root: &Path) -> Result<Vec<DirEntry>, FileError> {
             Err(error) if error.path().is_some_and(is_skipped) => {}
             Err(error) => {
                 let path = error.path().unwrap_or(root).to_owned();
-                return Err(error.into_io_error().map_or(Problem::TooDeep, Problem::Read).at(&path));
+                let problem = match error.into_io_error() {
+                    None => Problem::TooDeep,
+                    Some(_) if path.is_symlink() && !path.exists() => Problem::BrokenLink,
+                    Some(error) => Problem::Read(error),
+                };
+                return Err(problem.at(&path));
             }
         }
     }

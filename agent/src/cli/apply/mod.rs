@@ -35,6 +35,7 @@ use cluster::Connection;
 use lictor_config::flags::switch;
 use plan::Plan;
 use report::Report;
+use serde_json::json;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -58,6 +59,15 @@ pub(super) fn arguments(command: Command) -> Command {
 
 pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let format = Format::read(matches)?;
+    apply(matches, environment, format).or_else(|error| match format {
+        Format::Json => {
+            Ok(Output { stdout: format::json(&json!({"Error": error.to_string()})).stdout, ..error.output() })
+        }
+        Format::Pretty => Err(error),
+    })
+}
+
+fn apply(matches: &ArgMatches, environment: &Environment, format: Format) -> Result<Output, CommandError> {
     let is_preview = is_on(matches, "dry-run");
     let prunes = is_on(matches, "prune");
     let paths = Vec::from_iter(flag_values(matches, "operands").into_iter().map(PathBuf::from));
