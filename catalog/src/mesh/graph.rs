@@ -21,7 +21,7 @@ const CHAIN_STEP_WORK: usize = 8;
 const SOURCES_PER_WORK: usize = 16;
 
 impl ConfigEntries {
-    /// These entries after one is written or deleted, unless a leader that has them would refuse that.
+    /// The table after an entry is written or deleted, unless a leader with this table would refuse that.
     pub fn with_change(&self, kind: Kind, name: &str, entry: Option<Arc<ConfigEntry>>) -> Result<Self, Invalid> {
         self.check_cost(kind, name, entry.clone())?;
         let mut after = self.clone();

@@ -59,7 +59,7 @@ impl fmt::Debug for Audit {
 /// What a response says about a write.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Effect {
-    /// It was applied, or proposed with an unknown outcome.
+    /// The write was applied, or proposed with an unknown outcome.
     Accepted,
     /// The client has gone, or the status is 500 or more, which Consul also uses for an invalid request.
     #[default]

@@ -21,7 +21,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Series {
     Changes,
-    /// Writes without a token, or without a clear result. Anybody can cause such lines.
+    /// Writes without a token, or without a clear result. Any client can cause such lines.
     Other,
     Denials,
 }

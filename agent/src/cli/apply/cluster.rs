@@ -70,7 +70,7 @@ pub(super) enum Protection {
 pub(super) struct User {
     pub(super) label: String,
     pub(super) kind: Kind,
-    /// That of a binding rule may have variables.
+    /// In a binding rule, the name may have variables.
     pub(super) name: String,
 }
 
