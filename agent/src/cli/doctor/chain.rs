@@ -1,7 +1,7 @@
 //! Follows a call in the mesh: through the service's discovery chain to its proxies, and through the intentions.
 
 use super::report::{Finding, Report, cause_lines};
-use super::{intentions, ports};
+use super::{calls, intentions, ports};
 use crate::cli::client::{self, Client, ClientError};
 use lictor_catalog::mesh::{Chain, ChainOverrides, ChainResolver, ChainTarget, is_http};
 use lictor_catalog::model::ServiceKind;
@@ -79,10 +79,17 @@ pub(super) fn examine(client: &Client, chain: &Chain, caller: Option<&str>, is_l
     }
 
     ports::examine_proxies(proxies.values(), is_local, report);
-    if let Some(caller) = caller {
-        for service in services {
-            intentions::examine(client, caller, service, is_http(&chain.protocol), report);
-        }
+    let Some(caller) = caller else { return };
+    let is_in_mesh = calls::examine_caller(client, caller, report);
+    let count = report.findings.len();
+    for service in services {
+        intentions::examine(client, caller, service, is_http(&chain.protocol), report);
+    }
+    if !is_in_mesh {
+        let note = |finding: Finding| {
+            format!("{caller} has no proxy. Through the mesh, its calls would be denied: {}.", finding.cause)
+        };
+        report.notes.extend(report.findings.drain(count..).map(note));
     }
 }
 

@@ -13,6 +13,7 @@
 //! code.
 
 mod agent;
+mod calls;
 mod chain;
 mod datacenters;
 mod dns;

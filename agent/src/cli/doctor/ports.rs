@@ -1,8 +1,11 @@
 //! Finds the instances and proxies whose checks pass although their registered port accepts no connection.
 
 use super::report::{Finding, Report, cause_lines};
+use crate::cli::client::Client;
 use lictor_base::cause::cause;
 use lictor_client::rows::HealthEntry;
+use serde_json::Value;
+use std::collections::BTreeMap;
 use std::io::ErrorKind::ConnectionRefused;
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
@@ -57,6 +60,22 @@ pub(super) fn closed<'a>(usable: impl Iterator<Item = &'a HealthEntry>, on_agent
     }));
     let remedy = "Register the address and port that the program listens on, and let a check connect to them.";
     (!lines.is_empty()).then(|| Finding::warning("port-closed", "Registered port closed", cause_lines(lines), remedy))
+}
+
+/// The programs that this machine's proxies of a service cannot reach. To a caller, a connection then only ends.
+pub(super) fn closed_behind_proxy(client: &Client, name: &str) -> Option<Finding> {
+    let services: BTreeMap<String, Value> = client.get("/v1/agent/services", &[]).ok()?;
+    let destinations = services.iter().filter_map(|(id, service)| {
+        let proxy = Some(&service["Proxy"]).filter(|proxy| proxy["DestinationServiceName"] == name)?;
+        let ip = proxy["LocalServiceAddress"].as_str().unwrap_or("127.0.0.1").parse().ok()?;
+        Some((id, SocketAddr::new(ip, proxy["LocalServicePort"].as_u64()?.try_into().ok()?)))
+    });
+
+    let closed = destinations.take(TRIED_MAX).filter(|(_, address)| is_closed(*address));
+    let lines =
+        Vec::from_iter(closed.map(|(id, address)| format!("{id} forwards to {address}, which refuses connections")));
+    let remedy = "Start the program, or register the port that it listens on, and let a check connect to it.";
+    (!lines.is_empty()).then(|| Finding::warning("port-closed", "Program's port closed", cause_lines(lines), remedy))
 }
 
 /// A registration does not say which protocol its port has. A timeout may be a firewall against this machine only.

@@ -59,6 +59,8 @@ fn repeats(finding: &Finding, report: &Report) -> bool {
     let has = |name: &str| report.findings.iter().any(|own| own.name == name);
     match &*finding.name {
         WireTrouble::SERVICE_DOWN => report.findings.iter().any(Finding::is_critical),
+        // The reported calls are examined afterwards, and only those of the caller.
+        WireTrouble::CALLS_UNDELIVERED => true,
         WireTrouble::BELOW_MINIMUM | WireTrouble::CALLER_REPORTS => has(&finding.name),
         _ => false,
     }

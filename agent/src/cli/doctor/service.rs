@@ -6,14 +6,12 @@ use super::name::{Lookup, NameError};
 use super::report::{Finding, Report, cause_lines};
 use super::resolution::resolve;
 use super::target::Location;
-use super::{chain, datacenters, duplicates, ports, related};
+use super::{calls, chain, datacenters, duplicates, ports, related};
 use crate::cli::client::{self, Client, ClientError};
-use crate::cli::traffic;
 use crate::cli::votes::{self, MonitoredCheck};
 use lictor_api::http::wire::WireTrouble;
-use lictor_api::http::wire::traffic::WireTraffic;
 use lictor_base::nearest::nearest;
-use lictor_catalog::model::{ConditionKind, Status, folded};
+use lictor_catalog::model::{ConditionKind, Status};
 use lictor_client::Request;
 use lictor_client::rows::{Check, HealthEntry, Service};
 use serde::de::IgnoredAny;
@@ -54,7 +52,7 @@ pub(super) struct Catalog {
 
 impl Catalog {
     /// `endpoint`: `service` for its instances, or `connect` for its proxies.
-    fn read(client: &Client, endpoint: &str, name: &str) -> Result<Self, ClientError> {
+    pub(super) fn read(client: &Client, endpoint: &str, name: &str) -> Result<Self, ClientError> {
         let path = format!("/v1/health/{endpoint}/{}", client::escape(name));
         let response = client.send_ok(Request::get(&path).queries([("stale", String::new()), client::NO_CALLER]))?;
         Ok(Self {
@@ -126,46 +124,11 @@ pub(super) fn examine(
         (report, nodes) = look_up(client, &lookup, caller, &dns, access);
     }
 
-    if access.has_catalog {
-        note_traffic(client, &lookup.service, caller, &mut report);
-    }
     related::add(machine.findings, &lookup.service, &nodes, &mut report);
+    if access.has_catalog {
+        calls::examine_traffic(client, &lookup.service, caller, &mut report);
+    }
     report
-}
-
-/// Lists the calls of the caller, or without one those that fail. Reports are optional, so their absence is only a note.
-fn note_traffic(client: &Client, name: &str, caller: Option<&str>, report: &mut Report) {
-    // In the mesh, calls are counted under the services that the chain leads to.
-    let targets = chain::of_service(client, name).into_iter().flat_map(|chain| chain.targets.into_values());
-    let services = BTreeSet::from_iter(
-        targets.map(|target| target.service).chain([name.to_owned()]).map(|name| folded(&name).into_owned()),
-    );
-    let mut traffic = WireTraffic::default();
-    for service in services {
-        match traffic::read(client, caller, Some(&service)) {
-            Ok(WireTraffic { rows, incomplete, .. }) => {
-                traffic.rows.extend(rows);
-                traffic.incomplete.extend(incomplete);
-            }
-            Err(error) => {
-                return report.notes.extend(caller.map(|_| format!("The reported calls are unknown: {error}")));
-            }
-        }
-    }
-    traffic.incomplete.sort();
-    traffic.incomplete.dedup();
-    traffic.rows.retain(|flow| caller.is_some() || flow.failing);
-    traffic.rows.truncate(LISTED_MAX);
-
-    if !traffic.rows.is_empty() {
-        report.notes.push("Calls of the last minute, from `lictor traffic`:".to_owned());
-        report.notes.extend(traffic::flow_table(&traffic.rows, false).lines().map(|line| format!("  {line}")));
-    } else if caller.is_some() && traffic.incomplete.is_empty() {
-        report.notes.push(traffic::NO_REPORTS.to_owned());
-    }
-    if caller.is_some() {
-        report.notes.extend(traffic.incomplete.iter().map(|reason| format!("Reported calls may be missing. {reason}")));
-    }
 }
 
 fn service_names(client: &Client) -> Vec<String> {
@@ -245,7 +208,7 @@ fn look_up(
                     Err(error) => report.unexamined(format!("The discovery chain: {error}")),
                 }
             } else if caller.is_some() {
-                report.notes.push(format!("No proxy of {name} was found, so no intention was checked."));
+                report.notes.push(format!("No proxy of {name} was found, so callers cannot reach it through the mesh, and no intention applies."));
             }
             duplicates::examine(client, Some(name), &mut report);
         }
@@ -293,6 +256,9 @@ fn examine_connections(client: &Client, name: &str, catalog: &Catalog, dns: &Lis
         let cause = cause_lines(lines.take(LISTED_MAX));
         let remedy = "Callers in the mesh cannot reach the service. Start or repair its proxies.";
         report.add(Finding::critical("proxies-failing", "No healthy proxy", cause, remedy));
+    }
+    if report.findings.is_empty() && dns.location == Location::Local {
+        report.findings.extend(ports::closed_behind_proxy(client, name));
     }
     true
 }

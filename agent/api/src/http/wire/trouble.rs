@@ -164,7 +164,14 @@ impl WireTrouble {
 
     /// `subject`: the called service, or its caller if that service is in another datacenter.
     pub fn of_undelivered(subject: &str, caller: &str, service: &str, output: String) -> Self {
-        let arguments = format!("-from={} {}", argument(caller), argument(service));
+        let remedy = if subject == service {
+            format!("Run `lictor doctor -from={} {}` on a machine of the caller.", argument(caller), argument(service))
+        } else {
+            format!(
+                "Check the datacenter's name, and run `lictor doctor {}` on one of its machines.",
+                argument(service)
+            )
+        };
         Self {
             status: Status::Warning.as_str().to_owned(),
             kind: Self::SERVICE.to_owned(),
@@ -174,7 +181,7 @@ impl WireTrouble {
             asked_by: Vec::from_iter((subject != caller).then(|| caller.to_owned())),
             condition: Self::CALLS_UNDELIVERED.to_owned(),
             health: ServiceHealth::Degraded.as_str().to_owned(),
-            remedy: format!("Run `lictor doctor {arguments}` on a machine of the caller."),
+            remedy,
             ..Self::default()
         }
     }

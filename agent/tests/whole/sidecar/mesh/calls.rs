@@ -1,7 +1,7 @@
 //! Why calls fail, as `traffic`, `troubles` and `doctor` show it.
 
 use super::{CLIENT, Mesh, echo_server, echoed};
-use crate::support::cluster::until;
+use crate::support::cluster::{lictor, until};
 use serde_json::{Value, json};
 
 const TRAFFIC: &str = "/v1/health/traffic";
@@ -100,4 +100,26 @@ async fn denied_calls_raise_a_warning_unless_an_intention_names_their_caller() {
     mesh.warnings(0).await;
     let (_, table, _) = mesh.command("traffic -from=web db");
     assert!(table.contains("db (TCP)") && table.contains("denied by an intention"), "{table}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn doctor_finds_a_dead_program_behind_its_proxy_and_no_denial_of_a_caller_outside_the_mesh() {
+    let mesh = Mesh::new(1).await;
+    mesh.protocol("api", "http").await;
+    mesh.intentions("api", json!([{"Name": "web", "Action": "allow"}])).await;
+    let _api = mesh.sidecar(&mesh.b, "api", 21, "-port=1").await;
+    let _web = mesh.sidecar(&mesh.a, "web", CLIENT, "-port=1 -http-upstream=api:9000").await;
+    mesh.secure.put(&mesh.a, &mesh.secure.root, "/v1/agent/service/register", json!({"Name": "plain"})).await;
+
+    let doctor = |agent, caller| lictor(Some(agent), &["doctor", "-token", &mesh.secure.root, "-from", caller, "api"]);
+    let (code, out, _) = doctor(&mesh.b, "plain");
+    assert!(code == 2 && out.contains("forwards to 127.0.0.1:1, which refuses"), "{out}");
+    assert!(out.contains("plain has no proxy") && !out.contains("critical"), "{out}");
+
+    let out = until("the failing calls", async || {
+        mesh.call_and_read_warnings().await;
+        Some(doctor(&mesh.a, "web")).filter(|(code, ..)| *code == 2).map(|(_, out, _)| out)
+    })
+    .await;
+    assert!(out.contains("warning: Calls fail") && out.contains("100 % of the calls from web to api"), "{out}");
 }

@@ -1,0 +1,89 @@
+//! What `doctor SERVICE` finds at the callers: the state of a caller's proxies, and the calls that sidecars have reported.
+
+use super::chain;
+use super::report::{Finding, Report, cause_lines};
+use super::service::{Catalog, LISTED_MAX};
+use crate::cli::client::Client;
+use crate::cli::traffic;
+use lictor_api::http::wire::traffic::{WireFlow, WireTraffic};
+use lictor_catalog::model::folded;
+use std::collections::BTreeSet;
+
+/// Returns false if the caller is known to be outside the mesh, where no intention applies to it.
+pub(super) fn examine_caller(client: &Client, caller: &str, report: &mut Report) -> bool {
+    let [instances, proxies] = ["service", "connect"].map(|endpoint| Catalog::read(client, endpoint, caller).ok());
+    let Some((instances, proxies)) = instances.zip(proxies).filter(|(a, b)| !a.is_filtered && !b.is_filtered) else {
+        return true;
+    };
+
+    if !proxies.instances.is_empty() {
+        if proxies.usable(false).next().is_none() {
+            let remedy = format!("Its calls go through them. `lictor doctor {caller}` lists their checks.");
+            let cause = format!("every proxy of {caller} is critical");
+            report.add(Finding::warning("proxies-failing", "No healthy proxy at the caller", cause, remedy));
+        }
+        return true;
+    }
+    if instances.instances.is_empty() {
+        report.notes.push(format!("The caller {caller} is not registered, so check its spelling."));
+    }
+    // A gateway is a proxy itself.
+    instances.instances.is_empty() || instances.instances.iter().any(|instance| !instance.service.kind.is_empty())
+}
+
+/// Lists the calls of the caller, or without one those that fail. Reports are optional, so their absence is only a note.
+pub(super) fn examine_traffic(client: &Client, name: &str, caller: Option<&str>, report: &mut Report) {
+    // In the mesh, calls are counted under the services that the chain leads to.
+    let targets = chain::of_service(client, name).into_iter().flat_map(|chain| chain.targets.into_values());
+    let services = BTreeSet::from_iter(
+        targets.map(|target| target.service).chain([name.to_owned()]).map(|name| folded(&name).into_owned()),
+    );
+    let mut traffic = WireTraffic::default();
+    for service in services {
+        match traffic::read(client, caller, Some(&service)) {
+            Ok(WireTraffic { rows, incomplete, .. }) => {
+                traffic.rows.extend(rows);
+                traffic.incomplete.extend(incomplete);
+            }
+            Err(error) => {
+                return report.notes.extend(caller.map(|_| format!("The reported calls are unknown: {error}")));
+            }
+        }
+    }
+    traffic.incomplete.sort();
+    traffic.incomplete.dedup();
+    traffic.rows.retain(|flow| caller.is_some() || flow.failing);
+    traffic.rows.sort_by_key(|flow| !flow.failing);
+    traffic.rows.truncate(LISTED_MAX);
+    if report.findings.is_empty() {
+        report.findings.extend(failing_calls(&traffic.rows, caller));
+    }
+
+    if !traffic.rows.is_empty() {
+        report.notes.push("Calls of the last minute, from `lictor traffic`:".to_owned());
+        report.notes.extend(traffic::flow_table(&traffic.rows, false).lines().map(|line| format!("  {line}")));
+    } else if caller.is_some() && traffic.incomplete.is_empty() {
+        report.notes.push(traffic::NO_REPORTS.to_owned());
+    }
+    if caller.is_some() {
+        report.notes.extend(traffic.incomplete.iter().map(|reason| format!("Reported calls may be missing. {reason}")));
+    }
+}
+
+/// The finding for failures that nothing else explains. Without a caller, denials may well be intended.
+fn failing_calls(flows: &[WireFlow], caller: Option<&str>) -> Option<Finding> {
+    let is_denied = |flow: &WireFlow| flow.rates.denied > flow.rates.undelivered + flow.rates.server_errors;
+    let failing = flows.iter().filter(|flow| flow.failing && (caller.is_some() || !is_denied(flow)));
+    let lines = Vec::from_iter(failing.map(|flow| {
+        let source = if flow.from.is_empty() { &flow.from_node } else { &flow.from };
+        format!(
+            "{:.0} % of the calls from {source} to {}: {}",
+            100.0 * flow.rates.failure_share(),
+            flow.to,
+            flow.last_failure
+        )
+    }));
+    let remedy = "`lictor traffic SERVICE` names the instances that fail most. Read their logs and that of the caller's \
+                  sidecar. Status 502 or 503 may come from a proxy or gateway that cannot reach its program.";
+    (!lines.is_empty()).then(|| Finding::warning("calls-failing", "Calls fail", cause_lines(lines), remedy))
+}
