@@ -142,7 +142,7 @@ impl<T> Member<T> {
         let (mean, count) = self.history;
         let usual = if count > 0.0 { Duration::from_secs_f64(mean) } else { HANG_MIN };
         let silence = self.silent_since.map(|since| now.since(since));
-        silence.max(self.latency(now).map(Duration::from_secs_f64)) >= Some(HANG_MIN.max(usual * HANG_FACTOR))
+        silence.max(self.latency.map(Duration::from_secs_f64)) >= Some(HANG_MIN.max(usual * HANG_FACTOR))
     }
 
     pub(super) fn observe(&mut self, now: Instant, outcome: Outcome) {
@@ -220,6 +220,8 @@ impl<T> Member<T> {
         self.latency_expired = false;
 
         let (mean, count) = &mut self.history;
+        // Without the limit, the requests in progress at a slowdown would make it the usual latency.
+        let sample = if *count > 0.0 { sample.min(*mean * SAMPLE_LIMIT) } else { sample };
         *count = HISTORY_MAX.min(*count + 1.0);
         *mean += (sample - *mean) / *count;
     }
