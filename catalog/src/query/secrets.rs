@@ -3,6 +3,7 @@
 use super::{HIDDEN, MeshRows, Rows};
 use crate::acl::{Access, Authorizer, Resource};
 use crate::health::EXTRA_HEADER;
+use crate::mesh::{ConfigEntry, ConfigRow};
 use crate::model::{AuthMethod, Check, CheckDefinition};
 use crate::txn::TxnRow;
 use lictor_notation::same;
@@ -92,6 +93,18 @@ pub(super) fn redacted_method(method: &Arc<AuthMethod>, permissions: &dyn Author
     Arc::new(AuthMethod { config: Value::Object(config).to_string(), ..AuthMethod::clone(method) })
 }
 
+/// Replication to other datacenters needs the key, and its token has `acl:write`.
+fn redact_private_key(row: &mut ConfigRow, permissions: &dyn Authorizer) {
+    if let ConfigEntry::InlineCertificate(certificate) = &*row.entry
+        && !permissions.allows(Access::Write, Resource::Mesh, "")
+        && !permissions.acl_write()
+    {
+        let mut certificate = certificate.clone();
+        HIDDEN.clone_into(&mut certificate.private_key);
+        row.entry = Arc::new(ConfigEntry::InlineCertificate(certificate));
+    }
+}
+
 impl TxnRow {
     /// Hides what only writers of the row may see.
     pub fn redact(&mut self, permissions: &dyn Authorizer) {
@@ -102,7 +115,7 @@ impl TxnRow {
 }
 
 impl Rows {
-    /// Hides the secrets of checks.
+    /// Hides the secrets of checks and config entries.
     pub(super) fn redact(&mut self, permissions: &dyn Authorizer) {
         match self {
             Self::Checks(checks) => redact_checks(checks, permissions),
@@ -118,10 +131,11 @@ impl Rows {
             Self::Mesh(MeshRows::Summary(summary)) => {
                 redact_checks(summary.nodes.iter_mut().flat_map(|node| &mut node.checks), permissions);
             }
+            Self::Mesh(MeshRows::Entries(rows)) => rows.iter_mut().for_each(|row| redact_private_key(row, permissions)),
             Self::Txn(Ok(rows)) => rows.iter_mut().for_each(|row| row.redact(permissions)),
             // `execute` has done it.
             Self::Executed(_) => {}
-            // A trouble shows no definition, and the others have no checks.
+            // A trouble shows no definition, and the others have no secrets.
             Self::Troubles(_)
             | Self::Mesh(_)
             | Self::Txn(Err(_))

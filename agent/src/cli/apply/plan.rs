@@ -7,6 +7,7 @@ use super::object::{Content, Id, Kind, Object};
 use crate::cli::services::configure::SETTINGS;
 use lictor_catalog::mesh::ConfigEntry;
 use lictor_catalog::model::folded;
+use lictor_catalog::query::HIDDEN;
 use serde_json::json;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -186,6 +187,14 @@ pub(super) fn find_policy<'a>(name: &str, declaration: &'a Declaration, cluster:
 fn with_omitted(declared: &Object, stored: &Object, prunes: bool, remarks: &mut Vec<String>) -> Option<Object> {
     if let Some((declared, stored)) = declared.as_node().zip(stored.as_node()) {
         return Some(Object::node(declared.applied_to(stored, prunes, remarks)));
+    }
+
+    if let ConfigEntry::InlineCertificate(certificate) = &**stored.as_entry()?
+        && certificate.private_key == HIDDEN
+        && declared.public_document() == stored.public_document()
+    {
+        remarks.push("its private key is not compared; only writers see it".to_owned());
+        return Some(stored.clone());
     }
 
     let ConfigEntry::ServiceDefaults(declared) = &**declared.as_entry()? else { return None };

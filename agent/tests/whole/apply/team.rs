@@ -1,7 +1,7 @@
 //! The example directory in a production cluster, with a team's token, through a client agent.
 
-use super::{Directory, assert_has, digest, keys};
-use crate::support::cluster::{Agent, lictor};
+use super::{Directory, ROOT, agent_with_acls, assert_has, digest, keys};
+use crate::support::cluster::{Agent, Cluster, lictor};
 use crate::support::dig;
 use crate::support::production::Secure;
 use lictor_catalog::model::SEMAPHORE_FLAGS;
@@ -186,4 +186,26 @@ async fn an_export_has_no_drift_and_pruning_spares_what_it_omits() {
         &export.run(&team.agent, root, "apply -prune", 1),
         &["acl-role/shop-deployer cannot be deleted", "the token"],
     );
+}
+
+#[tokio::test]
+async fn a_readers_preview_does_not_report_a_hidden_key_as_drift() {
+    let cluster = Cluster::new();
+    let agent = agent_with_acls(&cluster).await;
+    let directory = Directory::new(&cluster, "gateway");
+    let certificate = json!({
+        "Kind": "inline-certificate", "Name": "public", "Certificate": "-----BEGIN CERTIFICATE-----",
+        "PrivateKey": "-----BEGIN PRIVATE KEY-----",
+    });
+    directory.put("certificate", &certificate);
+    directory.put("reader", &json!({"Kind": "acl-policy", "Name": "reader", "Rules": r#"mesh = "read" acl = "read""#}));
+    directory.run(&agent, ROOT, "apply", 0);
+
+    let reader = "7e8f0c11-3c3c-4c3c-8c3c-3c3c3c3c3c3c";
+    let create = ["acl", "token", "create", "-token", ROOT, "-policy-name=reader", "-secret", reader];
+    assert_eq!(lictor(Some(&agent), &create).0, 0);
+    assert_has(&directory.run(&agent, reader, "apply -dry-run", 0), &["its private key is not compared"]);
+
+    directory.replace("certificate.json", "CERTIFICATE-----", "CERTIFICATE-----renewed");
+    directory.run(&agent, reader, "apply -dry-run", 2);
 }

@@ -99,3 +99,27 @@ async fn a_locks_session_does_not_name_its_program() {
     let (_, sessions, error) = lictor(Some(server), &["lock", "-token", &secure.root, "jobs/nightly", &program]);
     assert!(sessions.contains("jobs/nightly") && !sessions.contains(&secure.root), "{sessions}{error}");
 }
+
+#[tokio::test]
+async fn an_inline_certificate_shows_its_key_only_to_its_writers() {
+    let secure = Secure::new(1).await;
+    let client = secure.client(4, "client").await;
+    let entry = json!({
+        "Kind": "inline-certificate", "Name": "public", "Certificate": "-----BEGIN CERTIFICATE-----",
+        "PrivateKey": "-----BEGIN PRIVATE KEY-----swordfish",
+    });
+    secure.admin_request("PUT", "/v1/config", entry).await;
+
+    for (name, rules, is_shown) in [
+        ("reader", r#"mesh = "read""#, false),
+        ("writer", r#"mesh = "write""#, true),
+        ("replicator", r#"mesh = "read" acl = "write""#, true),
+    ] {
+        let token = secure.token(name, rules).await;
+        for path in ["/v1/config/inline-certificate", "/v1/config/inline-certificate/public"] {
+            let body = read(&secure, &client, &token, path).await;
+            assert!(body.contains("BEGIN CERTIFICATE"), "{name}: {body}");
+            assert_eq!(body.contains("swordfish"), is_shown, "{name}: {body}");
+        }
+    }
+}

@@ -55,7 +55,7 @@ async fn a_split_to_an_empty_subset_is_named_to_those_who_may_read_it_also_after
     let (_, hidden) = send("GET", Value::Null).await;
     assert!(!hidden.contains("web") && hidden.contains("this token may not read"), "{hidden}");
 
-    // The response must not tell whether a guessed pair exists.
+    // The response must not reveal whether a guessed pair exists.
     for guess in ["from=web&service=api", "from=nobody&service=api"] {
         let (_, response) =
             mesh.secure.send_request(&mesh.b, &team, "GET", &format!("{TRAFFIC}?{guess}"), Value::Null).await;
