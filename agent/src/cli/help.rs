@@ -7,7 +7,7 @@ use std::io::IsTerminal as _;
 const WIDTH_MAX: usize = 120;
 
 /// Every command of the first level, by task.
-const TASKS: [(&str, &[&str]); 8] = [
+const TASKS: [(&str, &[&str]); 9] = [
     ("RUN", &["agent", "sidecar", "validate", "reload", "leave"]),
     ("REGISTER AND FIND SERVICES", &["services", "catalog", "watch", "maint", "drain", "sync"]),
     (
@@ -15,6 +15,7 @@ const TASKS: [(&str, &[&str]); 8] = [
         &["troubles", "doctor", "traffic", "health", "check", "changes", "monitor", "info", "debug"],
     ),
     ("STORE AND COORDINATE", &["kv", "lock", "event"]),
+    ("KEEP CONFIGURATION IN FILES", &["apply", "export"]),
     ("SECURE THE CLUSTER", &["secure", "acl", "login", "logout", "tls", "keygen", "keyring"]),
     ("OPERATE THE CLUSTER", &["members", "join", "force-leave", "rtt", "operator", "snapshot", "migrate"]),
     ("RUN A SERVICE MESH", &["connect", "intention", "config"]),
