@@ -264,7 +264,7 @@ fn describe(source: &str, flow: &Flow, failure: &str) -> String {
     format!("{extent}calls from {source} to {} are undelivered: {failure}", flow.target())
 }
 
-/// The rates by caller and service, for up to [`ROWS_MAX`] pairs, the worst first. A new leader has none, since its
+/// The rates by caller and service, for up to `ROWS_MAX` pairs, the worst first. A new leader has none, since its
 /// sums would be too low. A sidecar without a service has the empty name.
 pub fn rates(
     monitoring: &Monitoring,
