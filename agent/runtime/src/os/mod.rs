@@ -7,7 +7,7 @@
 //! - Child processes: `exec` starts a program with the original limit of open files. `process` spawns a child, and
 //!   signals it or its process group. `group` kills that group on drop. `init` reaps orphans as PID 1, and `watchdog`
 //!   ends a program whose supervisor was killed. `hide_invitation` removes invitations from a child's environment.
-//! - This process: `clock`, `signals`, `runtime_thread`, and `task`, which spawns tokio tasks.
+//! - This process: `clock`, `signals`, `runtime_thread`; `task` and `single_task`, which spawn tokio tasks.
 //! - Service managers: `service_manager` reports this process's state to systemd or Windows. On Linux, `notify_relay`
 //!   passes the messages of a sidecar's program on to systemd.
 //! - Resources: `open_files` raises and divides the limit of open files, `exhaustion` recognizes a lack of resources,
@@ -37,6 +37,7 @@ pub(crate) mod runtime_thread;
 pub mod service_manager;
 #[cfg_attr(windows, path = "windows/signals.rs")]
 pub mod signals;
+pub(crate) mod single_task;
 pub mod socket;
 pub(crate) mod support;
 #[cfg_attr(windows, path = "windows/syslog.rs")]

@@ -8,7 +8,8 @@ use crate::body::slices::SLICE_MAX;
 use crate::body::whole;
 use crate::limits::budget::Budget;
 use crate::limits::pacing::{self, Pacer};
-use crate::os::{clock, task};
+use crate::os::clock;
+use crate::os::single_task::SingleTask;
 use crate::tls::{self, ConnectError, Tls};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -17,6 +18,7 @@ use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http2::SendRequest;
+use hyper::rt::Executor as _;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use lictor_api::acl::TokenResolver;
 use lictor_api::rpc::credentials::{self, Credentials};
@@ -363,11 +365,13 @@ impl Client {
 
         let tls_failure = TlsFailure::default();
         let observer = self.state.get().cloned().zip(key);
-        let stream = RevocableStream { stream, permit, observer, tls_failure: Arc::clone(&tls_failure) };
+        let stream =
+            RevocableStream { stream, permit, observer, tls_failure: Arc::clone(&tls_failure), has_yielded: false };
 
         let ping_timeout =
             if kind.is_remote() { REMOTE_PING_TIMEOUT } else { KEEP_ALIVE + self.timeout_extension(kind) };
-        let handshake = hyper::client::conn::http2::Builder::new(task::Executor)
+        let executor = SingleTask::start();
+        let handshake = hyper::client::conn::http2::Builder::new(executor.clone())
             .timer(TokioTimer::new())
             .keep_alive_interval(if kind == ConnectionKind::Shared { OWN_KEEP_ALIVE } else { KEEP_ALIVE })
             .keep_alive_timeout(ping_timeout)
@@ -383,7 +387,7 @@ impl Client {
             .await;
 
         let Ok((sender, connection)) = handshake else { return Err(Failed::NotSent) };
-        task::spawn(connection);
+        executor.execute(async { drop(connection.await) });
         Ok((sender, tls_failure))
     }
 

@@ -7,7 +7,7 @@ use lictor_pki::{describe, tls_error};
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock, Weak};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// The description of the TLS error that has ended a connection. With TLS 1.3, a server refuses a certificate only after the
@@ -21,6 +21,8 @@ pub(super) struct RevocableStream<S> {
     /// Arriving bytes show that a server is not silent, while responses queue on a slow link.
     pub(super) observer: Option<(Arc<State>, ConnectionKey)>,
     pub(super) tls_failure: TlsFailure,
+    /// Whether a write has yielded since the last flush.
+    pub(super) has_yielded: bool,
 }
 
 impl<S: Unpin> RevocableStream<S> {
@@ -30,6 +32,15 @@ impl<S: Unpin> RevocableStream<S> {
         } else {
             Ok(Pin::new(&mut self.stream))
         }
+    }
+
+    /// hyper queues a request's body only once its head is about to be written. After one yield, both share a packet.
+    fn yield_once(&mut self, context: &Context<'_>) -> Poll<()> {
+        if std::mem::replace(&mut self.has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
     }
 }
 
@@ -57,6 +68,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for RevocableStream<S> {
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for RevocableStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        ready!(self.yield_once(context));
         self.stream()?.poll_write(context, bytes)
     }
 
@@ -65,6 +77,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for RevocableStream<S> {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        ready!(self.yield_once(context));
         self.stream()?.poll_write_vectored(context, slices)
     }
 
@@ -73,6 +86,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for RevocableStream<S> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.has_yielded = false;
         self.stream()?.poll_flush(context)
     }
 

@@ -15,6 +15,7 @@ use crate::limits::quota::Permit;
 use crate::net::idle::unless_silent;
 use crate::net::linger::{self, DISCARD_MAX, DISCARD_TIME};
 use crate::net::listener;
+use crate::os::single_task::repoll;
 use crate::os::task;
 use crate::os::unix_socket::UnixListener;
 use crate::tls::{Stream, Tls, begins_tls};
@@ -212,7 +213,7 @@ async fn serve_connection<S>(
         }
         serving.as_mut().poll(context)
     }));
-    unless_silent(serving, || connection.has_request.load(Ordering::Relaxed), HEAD_TIMEOUT).await;
+    unless_silent(pin!(repoll(serving)), || connection.has_request.load(Ordering::Relaxed), HEAD_TIMEOUT).await;
 }
 
 enum Transport {

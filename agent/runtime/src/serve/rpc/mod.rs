@@ -15,6 +15,7 @@ use crate::handle::mailbox::Lane;
 use crate::limits::pacing::{self, PacedBody, Pacer};
 use crate::net::idle::unless_silent;
 use crate::net::listener::{self, Listeners};
+use crate::os::single_task::repoll;
 use crate::os::socket::{duplicate, keep_alive};
 use crate::os::throttle::throttled;
 use crate::os::{clock, task};
@@ -222,7 +223,7 @@ async fn connection(
     let drained = pin!(async {
         let open_for = session.remaining().checked_sub(DRAIN).unwrap_or(DRAIN);
         tokio::select! {
-            _ = serving.as_mut() => return,
+            _ = repoll(serving.as_mut()) => return,
             _ = timeout(open_for, stopping.changed()) => {}
         }
         // The caller learns which requests were not read, and may send those elsewhere.
