@@ -6,6 +6,7 @@
 use super::clock;
 use super::fs::FileError;
 use nix::sys::statvfs::statvfs;
+use nix::unistd::{SysconfVar, sysconf};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::fs;
@@ -22,9 +23,14 @@ pub(crate) struct OwnMemory {
 
 /// `None` where the system does not provide it.
 pub(crate) fn own_memory() -> Option<OwnMemory> {
-    let status = fs::read_to_string("/proc/self/status").ok()?;
-    let sizes = kilobytes(&status);
-    Some(OwnMemory { heap: *sizes.get("RssAnon")?, resident: *sizes.get("VmRSS")? })
+    // In pages: all mappings, the resident ones, and those of them that are backed by files.
+    let text = fs::read_to_string("/proc/self/statm").ok()?;
+    let mut pages = text.split(' ').skip(1).map(|count| count.parse::<u64>().ok());
+    let resident = pages.next()??;
+    let files = pages.next()??;
+
+    let page_size = u64::try_from(sysconf(SysconfVar::PAGE_SIZE).ok()??).ok()?;
+    Some(OwnMemory { heap: resident.saturating_sub(files) * page_size, resident: resident * page_size })
 }
 
 /// Empty if it cannot be determined.

@@ -45,6 +45,10 @@ impl Recorder {
     /// Takes what was added since the last call. A value that arrives during the call may be counted in this sample and
     /// summed in the next.
     pub(crate) fn take(&self) -> Sample {
+        // Most recorders are idle, and a load is far cheaper than five swaps.
+        if self.count.load(Relaxed) == 0 {
+            return Sample::default();
+        }
         Sample {
             count: self.count.swap(0, Relaxed),
             sum: f64::from_bits(self.sum.swap(0, Relaxed)),

@@ -251,8 +251,9 @@ impl Dispatcher {
                 report
             })
         };
-        // A leader's gauges take a while when much of a large catalog fails.
-        tokio::task::spawn_blocking(collect).await.ok()
+        // A server's gauges take a while with a large catalog.
+        let is_server = self.handle.facts.config.server;
+        if is_server { tokio::task::spawn_blocking(collect).await.ok() } else { Some(collect()) }
     }
 
     /// Has the process read its configuration again. The response is lost only when the agent stops.
