@@ -10,8 +10,8 @@ use std::collections::HashMap;
 use std::hash::{Hash as _, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-/// Maximum total size of the cached results in bytes.
-const BYTES_MAX: usize = 8 << 20;
+/// Maximum total size of the cached results in bytes. The list of 10,000 nodes with their services takes a third of it.
+const BYTES_MAX: usize = 32 << 20;
 /// Maximum total size of their queries and filters in bytes.
 const KEY_BYTES_MAX: usize = 8 << 20;
 /// Maximum number of cached results: their queries take memory even when the results are empty.
