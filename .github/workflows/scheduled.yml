@@ -68,6 +68,9 @@ jobs:
           - script: transparent
             binary: true
             packages: busybox-static containerd docker.io iptables redis-server runc tini
+          - script: mesh-recipes
+            binary: true
+            packages: nginx-light
           # The gate skips it without root.
           - script: production
             binary: true
