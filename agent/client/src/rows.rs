@@ -16,7 +16,7 @@ pub fn status<'de, D: Deserializer<'de>>(from: D) -> Result<Status, D::Error> {
 }
 
 /// An instance with its checks. The agent's own `health/service` omits the node.
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct HealthEntry {
     #[serde(default)]
@@ -36,7 +36,7 @@ impl HealthEntry {
 }
 
 /// A node of the catalog.
-#[derive(Default, Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct Node {
     #[serde(rename = "Node")]
@@ -49,7 +49,7 @@ pub struct Node {
 }
 
 /// One instance of a service. An empty `address` stands for the address of its node.
-#[derive(Default, Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct Service {
     #[serde(rename = "ID")]
@@ -106,7 +106,7 @@ pub struct Locality {
 }
 
 /// A health check with its latest result. `service` is the ID of an instance, and is empty for a check of the node.
-#[derive(Default, Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct Check {
     #[serde(rename = "CheckID")]

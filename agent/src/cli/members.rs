@@ -6,6 +6,7 @@ use super::table::{self, Tone};
 use super::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
 use lictor_config::flags::switch;
+use lictor_local::checks::host_and_port;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -99,11 +100,7 @@ const fn status_name(status: u8) -> &'static str {
 }
 
 fn address(member: &Member) -> String {
-    if member.addr.contains(':') {
-        format!("[{}]:{}", member.addr, member.port)
-    } else {
-        format!("{}:{}", member.addr, member.port)
-    }
+    host_and_port(&member.addr, member.port)
 }
 
 fn row(member: &Member) -> Vec<String> {

@@ -23,6 +23,7 @@ use lictor_catalog::shared_node::SHARED_NODE;
 use lictor_catalog::{Authorizer, Service, Store};
 use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
+use lictor_local::checks::host_and_port;
 use std::collections::BTreeMap;
 
 const ROWS_MAX: usize = 1000;
@@ -192,9 +193,8 @@ impl<'a> Addresses<'a> {
     fn instance(&mut self, service: &'a str, address: &str) -> Option<&'a Service> {
         let store = self.store;
         let entry = |instance: &'a Service| {
-            let host = or(&instance.address, &store.node(&instance.node)?.address).trim_matches(['[', ']']);
-            let port = instance.port;
-            Some((if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }, instance))
+            let host = or(&instance.address, &store.node(&instance.node)?.address);
+            Some((host_and_port(host, instance.port), instance))
         };
         let all = || store.endpoints_of(service).filter_map(|instance| entry(instance)).collect();
         self.instances.entry(service).or_insert_with(all).get(address).copied()

@@ -35,7 +35,8 @@ pub use script::ScriptCheck;
 #[doc(hidden)]
 pub use spec::DEREGISTER_AFTER_MIN;
 pub use spec::{CheckSpec, InvalidCheck, SpecError};
-pub(crate) use target::{Target, host_and_port, is_host_at};
+pub use target::host_and_port;
+pub(crate) use target::{Target, is_host_at};
 pub use tcp::TcpCheck;
 pub use threshold::Thresholds;
 #[doc(hidden)]

@@ -67,7 +67,7 @@ pub(crate) fn is_host_at(host: &str, addresses: [&str; 3]) -> bool {
 }
 
 /// With brackets around an IPv6 address.
-pub(crate) fn host_and_port(host: &str, port: u16) -> String {
+pub fn host_and_port(host: &str, port: u16) -> String {
     if host.contains(':') && !host.starts_with('[') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 

@@ -3,6 +3,7 @@
 use super::report::{Finding, Report, cause_lines};
 use super::{calls, intentions, ports};
 use crate::cli::client::{self, Client, ClientError};
+use lictor_api::http::wire::traffic::target_name;
 use lictor_catalog::mesh::{Chain, ChainOverrides, ChainResolver, ChainTarget, is_http};
 use lictor_catalog::model::ServiceKind;
 use lictor_client::rows::HealthEntry;
@@ -165,14 +166,12 @@ fn availability(client: &Client, chain: &Chain, target: &ChainTarget) -> Result<
 
 /// `noun`: what the response lists.
 fn select(response: &Response, target: &ChainTarget, noun: &str) -> Result<Availability, ClientError> {
-    let entries: Vec<HealthEntry> = response.json()?;
-    let count = entries.len();
-    let instances = response.json::<Vec<HealthEntry>>()?.into_iter().map(|entry| Instance::new(entry, false));
-    let usable = entries
-        .into_iter()
-        .zip(instances)
-        .filter(|(_, instance)| instance.port != 0 && instance.is_usable(target.subset.only_passing));
-    let usable = Vec::from_iter(usable.map(|(entry, _)| entry));
+    let mut usable: Vec<HealthEntry> = response.json()?;
+    let count = usable.len();
+    usable.retain(|entry| {
+        let instance = Instance::new(entry.clone(), false);
+        instance.port != 0 && instance.is_usable(target.subset.only_passing)
+    });
 
     if !usable.is_empty() {
         return Ok(Availability::Usable(usable));
@@ -191,11 +190,8 @@ fn select(response: &Response, target: &ChainTarget, noun: &str) -> Result<Avail
     }))
 }
 
-/// `[SUBSET.]SERVICE[@DC]`
 fn label(chain: &Chain, target: &ChainTarget) -> String {
-    let subset = if target.service_subset.is_empty() { String::new() } else { format!("{}.", target.service_subset) };
-    let datacenter = remote(chain, target).map(|name| format!("@{name}")).unwrap_or_default();
-    format!("{subset}{}{datacenter}", target.service)
+    target_name(&target.service_subset, &target.service, &remote(chain, target).unwrap_or_default())
 }
 
 fn empty_target(name: &str, shares: &[String], reasons: Vec<String>) -> Finding {

@@ -52,6 +52,13 @@ pub struct WireFlow {
     pub last_failure: String,
 }
 
+/// `[SUBSET.]SERVICE[@DATACENTER]`, without the parts that are empty.
+pub fn target_name(subset: &str, service: &str, datacenter: &str) -> String {
+    let dot = if subset.is_empty() { "" } else { "." };
+    let at = if datacenter.is_empty() { "" } else { "@" };
+    format!("{subset}{dot}{service}{at}{datacenter}")
+}
+
 /// Calls per second, by their result.
 #[derive(Clone, Copy, Debug, Default, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]

@@ -8,6 +8,7 @@ use crate::cli::verb::CommandError;
 use clap::ArgMatches;
 use lictor_catalog::model::ServiceKind;
 use lictor_client::Request;
+use lictor_local::checks::host_and_port;
 use serde_json::{Value, json};
 use std::net::{IpAddr, UdpSocket};
 
@@ -78,8 +79,7 @@ pub(super) fn register(
     let listening = if kind == ServiceKind::IngressGateway { None } else { bound.first() };
     let target = match listening.map_or(&lan, |(_, address)| address) {
         (host, port) if ["", "0.0.0.0", "::"].contains(&host.as_str()) => format!("127.0.0.1:{port}"),
-        (host, port) if host.contains(':') => format!("[{host}]:{port}"),
-        (host, port) => format!("{host}:{port}"),
+        (host, port) => host_and_port(host, *port),
     };
     service["Check"] = json!({
         "Name": format!("{} listening", kind.as_str()),

@@ -56,7 +56,7 @@ async fn a_split_to_an_empty_subset_is_named_to_those_who_may_read_it_also_after
     assert!(!hidden.contains("web") && hidden.contains("this token may not read"), "{hidden}");
 
     // The response must not reveal whether a guessed pair exists.
-    for guess in ["from=web&service=api", "from=nobody&service=api"] {
+    for guess in ["from=web&service=api", "from=unknown&service=api"] {
         let (_, response) =
             mesh.secure.send_request(&mesh.b, &team, "GET", &format!("{TRAFFIC}?{guess}"), Value::Null).await;
         assert!(response.contains("this token may not read"), "{response}");

@@ -2,7 +2,7 @@
 
 use super::StoredReport;
 use lictor_api::http::traffic::TargetCalls;
-use lictor_api::http::wire::traffic::CallRates;
+use lictor_api::http::wire::traffic::{CallRates, target_name};
 use lictor_base::metrics::BOUNDS;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -164,15 +164,9 @@ impl Flow {
         }
     }
 
-    /// `[SUBSET.]SERVICE[@DATACENTER]`
     pub(crate) fn target(&self) -> String {
         let Self { service, subset, datacenter, .. } = self;
-        if service.is_empty() {
-            return "(unknown names)".to_owned();
-        }
-        let dot = if subset.is_empty() { "" } else { "." };
-        let at = if datacenter.is_empty() { "" } else { "@" };
-        format!("{subset}{dot}{service}{at}{datacenter}")
+        if service.is_empty() { "(unknown names)".to_owned() } else { target_name(subset, service, datacenter) }
     }
 
     /// Whether at least half of enough calls were undelivered, or denied unintentionally.
