@@ -56,8 +56,9 @@ pub(super) struct Member<T> {
     silent_since: Option<Instant>,
     /// The moving average in seconds.
     pub(super) latency: Option<f64>,
-    /// The mean of about the last [`HISTORY_MAX`] samples in seconds, and their number.
-    history: (f64, f64),
+    /// The mean of about the last [`HISTORY_MAX`] samples in seconds.
+    usual_latency: Option<f64>,
+    sample_count: f64,
     /// The next sample replaces the average.
     latency_expired: bool,
     failures: u32,
@@ -87,7 +88,8 @@ impl<T> Member<T> {
             responded_at: Instant(0),
             silent_since: None,
             latency: None,
-            history: (0.0, 0.0),
+            usual_latency: None,
+            sample_count: 0.0,
             latency_expired: false,
             failures: 0,
             failed_at: Instant(0),
@@ -139,8 +141,7 @@ impl<T> Member<T> {
 
     /// Whether it is silent for, or responds after, much more than its own responses used to take.
     pub(super) fn has_slowed(&self, now: Instant) -> bool {
-        let (mean, count) = self.history;
-        let usual = if count > 0.0 { Duration::from_secs_f64(mean) } else { HANG_MIN };
+        let usual = self.usual_latency.map_or(HANG_MIN, Duration::from_secs_f64);
         let silence = self.silent_since.map(|since| now.since(since));
         silence.max(self.latency.map(Duration::from_secs_f64)) >= Some(HANG_MIN.max(usual * HANG_FACTOR))
     }
@@ -215,15 +216,11 @@ impl<T> Member<T> {
     fn add_sample(&mut self, latency: Duration) {
         let sample = latency.as_secs_f64() + LATENCY_FLOOR;
         let average = if self.latency_expired { None } else { self.latency };
-        let smoothed = average.map(|average| average + SMOOTHING * (sample.min(average * SAMPLE_LIMIT) - average));
-        self.latency = Some(smoothed.unwrap_or(sample));
+        self.latency = Some(with_sample(average, sample, SMOOTHING));
         self.latency_expired = false;
 
-        let (mean, count) = &mut self.history;
-        // Without the limit, the requests in progress at a slowdown would make it the usual latency.
-        let sample = if *count > 0.0 { sample.min(*mean * SAMPLE_LIMIT) } else { sample };
-        *count = HISTORY_MAX.min(*count + 1.0);
-        *mean += (sample - *mean) / *count;
+        self.sample_count = HISTORY_MAX.min(self.sample_count + 1.0);
+        self.usual_latency = Some(with_sample(self.usual_latency, sample, self.sample_count.recip()));
     }
 
     pub(super) const fn is_outlier(&self) -> bool {
@@ -281,4 +278,9 @@ impl<T> Member<T> {
     pub(super) fn end_ejection(&mut self, now: Instant) {
         self.ejection = self.ejection.map(|(_, length)| (now, length));
     }
+}
+
+/// The average after a sample that has this share in it.
+fn with_sample(average: Option<f64>, sample: f64, share: f64) -> f64 {
+    average.map_or(sample, |average| average + share * (sample.min(average * SAMPLE_LIMIT) - average))
 }
