@@ -88,6 +88,13 @@ def train_reads() -> None:
         repeat(workload.resolve, HOSTS, 1000)
 
 
+def train_lone_requests() -> None:
+    client = Client(CLIENTS[0], MANAGEMENT_TOKEN)
+    client.put("/v1/agent/service/register", {"Name": "scheduler"})
+    session = json.loads(client.put("/v1/session/create", {"TTL": "60s"}))["ID"]
+    repeat(functools.partial(workload.operate, session), [client], 500)
+
+
 def train_proxies(cluster: Cluster) -> None:
     caller, callee = CLIENTS
 
@@ -149,6 +156,7 @@ def main() -> None:
     with running_cluster(binary, "raft") as cluster:
         train_writes(cluster)
         train_reads()
+        train_lone_requests()
         train_proxies(cluster)
         train_restore(cluster)
     with running_cluster(binary, "paxos") as cluster:

@@ -157,6 +157,17 @@ def refresh(client: Client, rng: Random) -> None:
     client.put(f"/v1/agent/check/pass/service:task-{number}")
 
 
+def operate(session: str, client: Client, rng: Random) -> None:
+    """A lock's holder, a scraper, a deploy script and a sidecar, one request at a time."""
+    client.put(f"/v1/session/renew/{session}")
+    client.put("/v1/kv/settings/scheduler/progress", rng.random())
+    client.get("/v1/kv/settings/scheduler/progress")
+    client.get(rng.choice(("/v1/agent/metrics", "/v1/agent/metrics?format=prometheus")))
+    client.put(f"/v1/agent/service/maintenance/scheduler?enable={rng.choice(('true', 'false'))}")
+    targets = [{"Service": name, "Calls": 90, "Latency": [0, 10, 70, 10]} for name in rng.sample(SERVICES, 4)]
+    client.put("/v1/health/traffic", {"Service": rng.choice(SERVICES), "WindowMs": 60000, "Targets": targets})
+
+
 def dns_query(rng: Random) -> bytes:
     service = rng.choice(SERVICES + JOBS)
     node = rng.randrange(NODES + 30)
