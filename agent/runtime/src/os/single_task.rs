@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 use tokio::sync::mpsc;
+use tokio::task::coop::unconstrained;
 
 /// After so many polls in a row, other tasks get their turn.
 const POLLS_MAX: usize = 8;
@@ -74,7 +75,8 @@ impl SingleTask {
 /// hyper's first future writes to the socket. It runs last in each poll, so that it finds all that the others have queued.
 async fn run<F: Future<Output = ()>>((first, others): (Option<F>, impl Stream<Item = F>)) {
     if let Some(first) = first {
-        join(others.for_each_concurrent(None, identity), first).await;
+        // In a burst of requests, the others would otherwise use up the task's budget before the socket's turn.
+        join(unconstrained(others.for_each_concurrent(None, identity)), first).await;
     }
 }
 
