@@ -179,14 +179,15 @@ pub struct Evaluated {
     pub(super) evaluation: Evaluation,
     /// `None` after a panic.
     pub(super) outcome: Option<Outcome>,
+    /// The body for the members, if it is not the one for the cache.
+    pub(super) wrapped_body: Option<Bytes>,
 }
 
 impl Evaluated {
-    /// Replaces the body of the response by an equal one, such as one that holds a reservation.
+    /// Replaces the body of the response by an equal one, such as one that holds a reservation. That one is not cached.
     pub fn wrap_body(&mut self, wrap: impl FnOnce(Bytes) -> Bytes) {
-        if let Some(encoded) = self.outcome.as_mut().and_then(|outcome| outcome.encoded.as_mut()) {
-            encoded.body = wrap(std::mem::take(&mut encoded.body));
-        }
+        let encoded = self.outcome.as_ref().and_then(|outcome| outcome.encoded.as_ref());
+        self.wrapped_body = encoded.map(|encoded| wrap(encoded.body.clone()));
     }
 }
 
@@ -208,7 +209,7 @@ impl Evaluation {
             Subject::View { scope, known: Some((version, since)) } => self.delta(scope, *version, *since),
             _ => self.list().unwrap_or_else(|| self.whole()),
         }));
-        Evaluated { evaluation: self, outcome: outcome.ok() }
+        Evaluated { evaluation: self, outcome: outcome.ok(), wrapped_body: None }
     }
 
     fn whole(&self) -> Outcome {

@@ -161,7 +161,7 @@ pub struct Hub {
     /// As of the last call of [`Hub::timer`].
     now: Instant,
     /// The answers for the present view that clients may wait upon next.
-    recent: recent::Cache,
+    recent: recent::Cache<{ recent::HUB_BYTES_MAX }>,
     pub counters: Counters,
 }
 

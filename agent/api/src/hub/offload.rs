@@ -161,7 +161,7 @@ impl Hub {
 
     /// Takes the result of an evaluation, and responds to the members that it is new to.
     pub fn evaluated(&mut self, evaluated: Evaluated, responses: &mut Vec<(WaitId, Found)>) {
-        let Evaluated { evaluation, outcome } = evaluated;
+        let Evaluated { evaluation, outcome, wrapped_body } = evaluated;
         let failed = outcome.is_none();
         let Outcome { index, filtered, content_hash, encoded } = outcome.unwrap_or_else(Outcome::failure);
         let Evaluation { group: group_id, lane, key, view, started, .. } = evaluation;
@@ -181,9 +181,12 @@ impl Hub {
 
         let lacks_response = encoded.is_none() && !woken.is_empty();
         if let Some(encoded) = encoded {
-            let found = Found { index, encoded, filtered, view };
+            let mut found = Found { index, encoded, filtered, view };
             if !failed {
                 self.remember(&key, &found, content_hash);
+            }
+            if let Some(body) = wrapped_body {
+                found.encoded.body = body;
             }
             // The lease in an older view may have run out meanwhile. But subscribers are told the index of the rows,
             // and rows from a cut-off server must not look fresh.

@@ -10,8 +10,10 @@ use std::collections::HashMap;
 use std::hash::{Hash as _, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-/// Maximum total size of the cached results in bytes. The list of 10,000 nodes with their services takes a third of it.
-const BYTES_MAX: usize = 32 << 20;
+/// Maximum total size of the cached results of small reads, in bytes.
+const SMALL_BYTES_MAX: usize = 8 << 20;
+/// The same for the hub, which has the large reads. The list of 10,000 nodes with their services takes a third of it.
+pub(super) const HUB_BYTES_MAX: usize = 32 << 20;
 /// Maximum total size of their queries and filters in bytes.
 const KEY_BYTES_MAX: usize = 8 << 20;
 /// Maximum number of cached results: their queries take memory even when the results are empty.
@@ -19,11 +21,11 @@ const ANSWERS_MAX: usize = 4096;
 
 /// The cached results of reads in the newest state.
 #[derive(Debug, Default)]
-pub struct Recent(Mutex<Cache>);
+pub struct Recent(Mutex<Cache<SMALL_BYTES_MAX>>);
 
 /// The results for one state.
 #[derive(Debug, Default)]
-pub(super) struct Cache {
+pub(super) struct Cache<const BYTES_MAX: usize> {
     applied: Index,
     epoch: u64,
     /// Each result, with its content hash if the hub has computed one.
@@ -48,7 +50,7 @@ impl Recent {
         (found, false)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Cache> {
+    fn lock(&self) -> MutexGuard<'_, Cache<SMALL_BYTES_MAX>> {
         lock(&self.0)
     }
 }
@@ -63,7 +65,7 @@ pub(super) const fn is_cacheable(subject: &Subject) -> bool {
     }
 }
 
-impl Cache {
+impl<const BYTES_MAX: usize> Cache<BYTES_MAX> {
     pub(super) fn get(&mut self, view: &Arc<View>, key: &Key) -> Option<(Found, Option<u64>)> {
         self.advance(view);
         self.found
@@ -131,7 +133,7 @@ mod tests {
 
     #[test]
     fn large_queries_count_even_if_their_answers_are_empty() {
-        let mut cache = Cache::default();
+        let mut cache = Cache::<SMALL_BYTES_MAX>::default();
         let view = view(0, 0);
         for number in 0..10 {
             let query = Query::KvGet { key: number.to_string().repeat(KEY_BYTES_MAX / 4) };
@@ -143,7 +145,7 @@ mod tests {
 
     #[test]
     fn recent_answers_are_bounded_and_die_with_their_state() {
-        let mut cache = Cache::default();
+        let mut cache = Cache::<SMALL_BYTES_MAX>::default();
         let old = view(5, 1);
         for number in 0..ANSWERS_MAX + 10 {
             let key = key(number);
@@ -157,11 +159,11 @@ mod tests {
         cache.put(key(1), &answer(&old, &key(1)), None);
         assert!(cache.found.is_empty(), "an answer to an older state came too late");
         let mut large = answer(&new, &key(1));
-        large.encoded.body = vec![0; BYTES_MAX].into();
+        large.encoded.body = vec![0; SMALL_BYTES_MAX].into();
         cache.put(key(1), &large, None);
         cache.put(key(1), &large, None);
         cache.put(key(2), &large, None);
-        assert_eq!((cache.found.len(), cache.bytes), (1, BYTES_MAX));
+        assert_eq!((cache.found.len(), cache.bytes), (1, SMALL_BYTES_MAX));
         assert!(cache.get(&view(6, 2), &key(1)).is_none());
         assert_eq!((cache.found.len(), cache.bytes), (0, 0));
     }

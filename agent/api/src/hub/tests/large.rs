@@ -185,10 +185,25 @@ fn a_failed_evaluation_answers_its_members_and_frees_its_lane() {
     for id in 0..3 {
         bench.wait(id, web(), Index(10));
         let evaluation = bench.running.pop().unwrap();
-        bench.hub.evaluated(Evaluated { evaluation, outcome: None }, &mut bench.answers);
+        bench.hub.evaluated(Evaluated { evaluation, outcome: None, wrapped_body: None }, &mut bench.answers);
         assert_eq!(bench.answers.pop().unwrap().1.encoded.status, 500);
     }
     assert!(bench.is_empty());
+}
+
+#[test]
+fn a_cached_result_holds_no_reservation() {
+    let mut bench = Bench::new(10);
+    let reserved: Arc<[u8]> = Arc::from(*b"reserved");
+    bench.wait(1, web(), Index(0));
+    let mut evaluated = bench.running.pop().unwrap().run();
+    evaluated.wrap_body(|_| bytes::Bytes::from_owner(Arc::clone(&reserved)));
+    bench.hub.evaluated(evaluated, &mut bench.answers);
+    assert_eq!(bench.answers.pop().unwrap().1.encoded.body, "reserved");
+    assert_eq!(Arc::strong_count(&reserved), 1);
+
+    bench.wait(2, web(), Index(0));
+    assert!(bench.running.is_empty() && bench.answers.pop().unwrap().1.encoded.body.starts_with(b"["));
 }
 
 #[test]
