@@ -306,7 +306,7 @@ impl Client {
         }
     }
 
-    pub(crate) fn parse<T: DeserializeOwned>(&self, body: &[u8]) -> Result<T, ClientError> {
+    pub(crate) fn parse<'a, T: serde::Deserialize<'a>>(&self, body: &'a [u8]) -> Result<T, ClientError> {
         serde_json::from_slice(body).map_err(|error| self.decode_error(&error))
     }
 

@@ -11,11 +11,22 @@ use base64::engine::general_purpose::STANDARD;
 use clap::{ArgMatches, Command};
 use lictor_catalog::acl::{Level, Resource, Rule};
 use lictor_client::Request;
-use lictor_client::rows::Pair;
 use lictor_config::flags::switch;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
 use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
+
+/// A key that borrows from the response, since copies of all keys would take most of the time of a large export.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Row<'a> {
+    #[serde(borrow)]
+    key: Cow<'a, str>,
+    #[serde(default)]
+    flags: u64,
+    value: Option<&'a str>,
+}
 
 pub(crate) fn arguments(command: Command) -> Command {
     client::server_options(command.args([
@@ -29,11 +40,10 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let words = super::positional_args(matches, 1)?;
     let prefix = words.first().map_or("", String::as_str);
     // Also if it is empty, as from an unset variable: the cluster's own keys must not pass for saved ones.
-    let entries = match matches.get_one::<String>("snapshot") {
-        Some(file) => from_snapshot(Path::new(file), prefix)?,
-        None => from_agent(&environment.client(matches)?, prefix, is_on(matches, "partial"))?,
-    };
-    Ok(to_json(&entries))
+    match matches.get_one::<String>("snapshot") {
+        Some(file) => Ok(to_json(&from_snapshot(Path::new(file), prefix)?)),
+        None => from_agent(&environment.client(matches)?, prefix, is_on(matches, "partial")),
+    }
 }
 
 fn from_snapshot(path: &Path, prefix: &str) -> Result<Vec<Entry>, CommandError> {
@@ -42,7 +52,7 @@ fn from_snapshot(path: &Path, prefix: &str) -> Result<Vec<Entry>, CommandError> 
     Ok(rows.map(|row| Entry { key: row.key.to_owned(), flags: row.flags, value: STANDARD.encode(row.value) }).collect())
 }
 
-fn from_agent(client: &Client, prefix: &str, allows_partial: bool) -> Result<Vec<Entry>, CommandError> {
+fn from_agent(client: &Client, prefix: &str, allows_partial: bool) -> Result<Output, CommandError> {
     let progress = Progress::unbounded("exporting");
     let mut body = Vec::new();
     let fetched = client.fetch(Request::get(&super::path(prefix)).query("recurse", ""), |chunk| {
@@ -56,7 +66,7 @@ fn from_agent(client: &Client, prefix: &str, allows_partial: bool) -> Result<Vec
     });
     progress.finish();
     let context = || CommandError::context("Error querying Consul agent");
-    let pairs: Vec<Pair> = match fetched {
+    let rows: Vec<Row<'_>> = match fetched {
         Ok(()) => client.parse(&body).map_err(context())?,
         Err(ClientError::Status { status: 404, .. }) => Vec::new(),
         Err(error) => return Err(context()(error)),
@@ -77,12 +87,12 @@ fn from_agent(client: &Client, prefix: &str, allows_partial: bool) -> Result<Vec
     }
 
     let entries =
-        pairs.into_iter().map(|Pair { key, flags, value, .. }| Entry { key, flags, value: value.unwrap_or_default() });
-    Ok(entries.collect())
+        rows.iter().map(|row| Entry { key: &*row.key, flags: row.flags, value: row.value.unwrap_or_default() });
+    Ok(to_json(&Vec::from_iter(entries)))
 }
 
 /// The entries as JSON, indented with tabs.
-pub(super) fn to_json(entries: &[Entry]) -> Output {
+pub(super) fn to_json<Text: Serialize>(entries: &[Entry<Text>]) -> Output {
     let mut stdout = Vec::new();
     let format = serde_json::ser::PrettyFormatter::with_indent(b"\t");
     let mut serializer = serde_json::Serializer::with_formatter(&mut stdout, format);
@@ -100,6 +110,6 @@ mod tests {
         let entry = Entry { key: "a/b".to_owned(), flags: 42, value: "aGVsbG8=".to_owned() };
         let text = "[\n\t{\n\t\t\"key\": \"a/b\",\n\t\t\"flags\": 42,\n\t\t\"value\": \"aGVsbG8=\"\n\t}\n]\n";
         assert_eq!(String::from_utf8_lossy(&to_json(&[entry]).stdout), text);
-        assert_eq!(to_json(&[]).stdout, b"[]\n");
+        assert_eq!(to_json::<&str>(&[]).stdout, b"[]\n");
     }
 }

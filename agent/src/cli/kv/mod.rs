@@ -13,10 +13,10 @@ use serde::Serialize;
 
 /// One key in the format of `kv export`; the value is in base64.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-struct Entry {
-    key: String,
+struct Entry<Text = String> {
+    key: Text,
     flags: u64,
-    value: String,
+    value: Text,
 }
 
 /// The path of a key in the API: without a leading slash, and escaped.
