@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::body::{FrameReader, frame};
+use crate::os::task;
 use futures_util::FutureExt as _;
 use hyper::service::service_fn;
 use lictor_api::call::{Call, Method, Params, Reply};
