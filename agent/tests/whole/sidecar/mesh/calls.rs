@@ -116,10 +116,13 @@ async fn doctor_finds_a_dead_program_behind_its_proxy_and_no_denial_of_a_caller_
     assert!(code == 2 && out.contains("forwards to 127.0.0.1:1, which refuses"), "{out}");
     assert!(out.contains("plain has no proxy") && !out.contains("critical"), "{out}");
 
-    let out = until("the failing calls", async || {
+    let (code, out, _) = until("the reported calls", async || {
         mesh.call_and_read_warnings().await;
-        Some(doctor(&mesh.a, "web")).filter(|(code, ..)| *code == 2).map(|(_, out, _)| out)
+        Some(doctor(&mesh.a, "web")).filter(|(_, out, _)| out.contains("Calls of the last minute"))
     })
     .await;
-    assert!(out.contains("warning: Calls fail") && out.contains("100 % of the calls from web to api"), "{out}");
+    // The sidecar also reports the failing instance. If that report has arrived first, it explains the calls.
+    let names_instance = out.contains("warning: An instance of api-sidecar-proxy fails for its callers");
+    let names_calls = out.contains("warning: Calls fail") && out.contains("100 % of the calls from web to api");
+    assert!(code == 2 && names_instance != names_calls && out.contains("status 503"), "{out}");
 }
