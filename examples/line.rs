@@ -39,6 +39,7 @@ impl Agent {
 
     pub(crate) fn at(address: &str, ttl: Duration) -> Result<Self> {
         // reqwest leaves the choice of the cryptography provider to the program.
+        #[expect(deprecated, reason = "ring has no post-quantum key exchange")]
         let _ = rustls::crypto::ring::default_provider().install_default();
         let token = std::env::var("CONSUL_HTTP_TOKEN").unwrap_or_default();
         let headers = HeaderMap::from_iter([("X-Consul-Token".parse()?, token.parse()?)]);

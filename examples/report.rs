@@ -13,6 +13,7 @@ const REQUESTS: u32 = 5;
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     // reqwest leaves the choice of the cryptography provider to the program.
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     let service = std::env::args().nth(1).ok_or("usage: report SERVICE")?;
     let agent = std::env::var("CONSUL_HTTP_ADDR").unwrap_or_else(|_| "127.0.0.1:8500".to_owned());

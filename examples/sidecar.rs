@@ -46,6 +46,7 @@ struct App {
 #[tokio::main]
 async fn main() -> Result<(), Error> {
     // reqwest leaves the choice of the cryptography provider to the program.
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     let mut args = std::env::args().skip(1);
     let name = args.next().ok_or("usage: sidecar NAME [UPSTREAM]")?;

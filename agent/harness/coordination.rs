@@ -276,7 +276,7 @@ async fn lead(agent: &line::Agent, session: &line::Session, name: &str) -> Resul
 }
 
 async fn party(run: Arc<Run>, address: String, number: usize, count: usize) {
-    for round in 0.. {
+    for round in 0..usize::MAX {
         {
             let mut come = run.come.lock().unwrap_or_else(PoisonError::into_inner);
             let rounds = come.len().max(round + 1);

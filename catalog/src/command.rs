@@ -650,7 +650,8 @@ impl Entry {
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let start = vec![FORMAT];
-        let encoded = postcard::to_extend(self, start).expect("a command is a plain value and memory is the only sink");
+        let encoded = postcard::serialize_with_flavor(self, start)
+            .expect("a command is a plain value and memory is the only sink");
         // The log would hold the vector's spare capacity too, which is up to its length.
         Bytes::copy_from_slice(&encoded)
     }
@@ -662,10 +663,7 @@ impl Entry {
     pub fn decode(bytes: &[u8]) -> Result<Self, Unreadable> {
         match bytes.split_first() {
             None => Err(Unreadable::Empty),
-            Some((&FORMAT, body)) => match postcard::take_from_bytes(body) {
-                Ok((entry, [])) => Ok(entry),
-                Ok(_) | Err(_) => Err(Unreadable::Damaged),
-            },
+            Some((&FORMAT, body)) => postcard::from_bytes_exact(body).or(Err(Unreadable::Damaged)),
             Some((&format, _)) => Err(Unreadable::Format(format)),
         }
     }

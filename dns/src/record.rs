@@ -100,15 +100,17 @@ pub(crate) const fn type_at_target(query_type: RecordType) -> RecordType {
 
 /// One TXT record for each pair of a node's metadata.
 pub(crate) fn meta_records(owner: &Name, ttl: u32, meta: &BTreeMap<String, String>) -> impl Iterator<Item = Record> {
-    meta.iter().map(move |(key, value)| Record::from_rdata(owner.clone(), ttl, RData::TXT(text(key, value))))
+    meta.iter()
+        .filter_map(move |(key, value)| Some(Record::from_rdata(owner.clone(), ttl, RData::TXT(text(key, value)?))))
 }
 
-/// `key=value` of RFC 1464; the value alone for keys that start with `rfc1035-`.
-fn text(key: &str, value: &str) -> TXT {
+/// `key=value` of RFC 1464; the value alone for keys that start with `rfc1035-`. `None` if no record holds it.
+fn text(key: &str, value: &str) -> Option<TXT> {
     let raw = key.get(..8).is_some_and(|start| start.eq_ignore_ascii_case("rfc1035-"));
     let text = if raw { value.to_owned() } else { rfc1464(key, value) };
     // One character-string holds 255 bytes (RFC 1035 §3.3); longer text goes on in the next.
-    if text.is_empty() { TXT::from_bytes(vec![b""]) } else { TXT::from_bytes(text.as_bytes().chunks(255).collect()) }
+    let record = if text.is_empty() { TXT::try_from(text) } else { TXT::try_new(text.as_bytes().chunks(255)) };
+    record.ok()
 }
 
 /// The backquote quotes itself, `=` in the key, and spaces at the ends of the key.
@@ -148,9 +150,12 @@ mod tests {
             ("RFC1035-txt", "v=spf1 -all", "v=spf1 -all"),
             ("empty", "", "empty="),
         ] {
-            let found: Vec<u8> = text(key, value).txt_data.concat();
+            let found: Vec<u8> = text(key, value).unwrap().txt_data.concat();
             assert_eq!(String::from_utf8_lossy(&found), expected, "{key}");
         }
-        assert_eq!(text("k", &"v".repeat(300)).txt_data.iter().map(|part| part.len()).collect::<Vec<_>>(), [255, 47]);
+        assert_eq!(
+            text("k", &"v".repeat(300)).unwrap().txt_data.iter().map(|part| part.len()).collect::<Vec<_>>(),
+            [255, 47]
+        );
     }
 }

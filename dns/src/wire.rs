@@ -232,7 +232,7 @@ mod tests {
         ];
         let soa = SOA::new(name("ns.consul."), name("hostmaster.consul."), 1, 2, 3, 4, 5);
         reply.authorities = vec![record("consul.", RData::SOA(soa)), record(".", RData::NS(NS(name("."))))];
-        reply.additionals = vec![record("n1.node.dc1.consul.", RData::TXT(TXT::new(vec!["a=b".to_owned()])))];
+        reply.additionals = vec![record("n1.node.dc1.consul.", RData::TXT(TXT::try_from("a=b".to_owned()).unwrap()))];
         let mut edns = Edns::new();
         edns.set_max_payload(1232);
         reply.set_edns(edns);

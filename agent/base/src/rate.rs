@@ -17,7 +17,7 @@ impl LeakyBucket {
     pub fn add(&self, interval: Duration, backlog_max: Duration, now: Instant) -> Option<Duration> {
         let backlog = |empty_at| Instant(empty_at).since(now);
         let extend = |empty_at| (backlog(empty_at) <= backlog_max).then(|| (Instant(empty_at).max(now) + interval).0);
-        self.empty_at.fetch_update(Relaxed, Relaxed, extend).ok().map(backlog)
+        self.empty_at.try_update(Relaxed, Relaxed, extend).ok().map(backlog)
     }
 
     /// Takes a request back.

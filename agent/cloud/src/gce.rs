@@ -123,7 +123,7 @@ pub(crate) async fn discover(arguments: &Arguments) -> Result<Vec<String>, Error
         Some(file) => file.exchange(&lookup.context).await,
         None => VmMetadataCredentialProvider::new().provide_credential(&lookup.context).await,
     };
-    let token = credential.map(|credential| Some(credential?.token?.access_token));
+    let token = credential.map(|credential| Some(credential?.token()?.access_token().to_owned()));
     let token = lookup.require(token, "Google credentials", "attach a service account, or add credentials_file=")?;
 
     let project = match arguments.get("project_name") {

@@ -4,7 +4,7 @@
 use super::store::{Directory, DisplayPath, OpenError, WATERMARK, io_error, segment_name};
 use crate::os;
 use lictor_base::os::{LockedFile, private_file_options, sync_directory};
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -174,27 +174,27 @@ fn remove_if_present(file: &Path) -> io::Result<()> {
 }
 
 impl StorageBackend for FileBackend {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.file.metadata()?.len())
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        os::read_exact_at(&self.file, out, offset)
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        Ok(os::read_exact_at(&self.file, out, offset)?)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.file.set_len(len)
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        Ok(self.file.set_len(len)?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        self.file.sync_data()
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.file.sync_data()?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        os::write_all_at(&self.file, data, offset)
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(os::write_all_at(&self.file, data, offset)?)
     }
 
-    fn close(&self) -> io::Result<()> {
-        self.file.unlock()
+    fn close(&self) -> Result<(), BackendError> {
+        Ok(self.file.unlock()?)
     }
 }

@@ -204,15 +204,12 @@ impl Envelope {
 
 /// The postcard form of `value` behind a first byte that names the format.
 fn encode<T: Serialize>(format: u8, value: &T) -> Bytes {
-    postcard::to_extend(value, vec![format]).expect("memory takes every value of our own types").into()
+    postcard::serialize_with_flavor(value, vec![format]).expect("memory takes every value of our own types").into()
 }
 
 /// Reads what [`encode`] wrote, and nothing else.
 fn decode<'a, T: Deserialize<'a>>(format: u8, bytes: &'a [u8]) -> Option<T> {
-    match postcard::take_from_bytes(bytes.strip_prefix(&[format])?) {
-        Ok((value, [])) => Some(value),
-        _ => None,
-    }
+    postcard::from_bytes_exact(bytes.strip_prefix(&[format])?).ok()
 }
 
 /// See [`Engine::fingerprint`]. A command begins with its time and a random id, so its start identifies it.

@@ -147,7 +147,7 @@ impl From<WireMessage> for Message<Identity> {
 }
 
 fn encode_into(record: &impl Serialize, mut buf: impl BufMut) -> Result<(), CodecError> {
-    let bytes = postcard::to_allocvec(record).map_err(|_error| CodecError::NoRoom)?;
+    let bytes = postcard::to_vec(record).map_err(|_error| CodecError::NoRoom)?;
     if bytes.len() > buf.remaining_mut() {
         return Err(CodecError::NoRoom);
     }

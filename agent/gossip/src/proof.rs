@@ -50,7 +50,7 @@ impl Key {
 
     /// `request` and `salt` are random IDs of the receiver and the sender.
     pub fn seal(&self, keys: &[Self], request: Uuid, salt: Uuid) -> Option<SealedKeys> {
-        let plaintext = postcard::to_allocvec(keys).ok()?;
+        let plaintext = postcard::to_vec(keys).ok()?;
         let ciphertext = self.cipher(request, salt)?.seal([0; NONCE], Payload::from(&plaintext[..]))?;
         Some(SealedKeys { salt, ciphertext })
     }

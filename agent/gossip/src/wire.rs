@@ -282,7 +282,8 @@ pub fn write(record: &impl Serialize) -> Vec<u8> {
 }
 
 pub(crate) fn write_after(bytes: Vec<u8>, record: &impl Serialize) -> Vec<u8> {
-    postcard::to_extend(record, bytes).expect("growing a vector does not fail, and every type here has a known length")
+    postcard::serialize_with_flavor(record, bytes)
+        .expect("growing a vector does not fail, and every type here has a known length")
 }
 
 pub fn read<T: for<'a> Deserialize<'a>>(bytes: &[u8]) -> Option<T> {

@@ -6,10 +6,14 @@
 #![expect(clippy::disallowed_methods, reason = "a stopwatch asks the clock")]
 
 use lictor_harness::cluster::{Cluster, Result, lictor, until};
+use rustls::client::WantsClientCert;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
-use rustls::{ClientConfig, ClientConnection, Connection, RootCertStore, ServerConfig, ServerConnection, StreamOwned};
+use rustls::{
+    ClientConfig, ClientConnection, ConfigBuilder, Connection, RootCertStore, ServerConfig, ServerConnection,
+    StreamOwned,
+};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -71,9 +75,14 @@ fn thread_time() -> Result<Duration> {
     Ok(nix::time::clock_gettime(nix::time::ClockId::CLOCK_THREAD_CPUTIME_ID)?.into())
 }
 
+fn client_builder(roots: &Arc<RootCertStore>) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>> {
+    let builder = ClientConfig::builder_with_provider(lictor_pki::provider().into());
+    Ok(builder.with_safe_default_protocol_versions()?.with_root_certificates(Arc::clone(roots)))
+}
+
 /// The CPU time for one second of checks. Like an agent, it resumes TLS sessions.
 fn bare_loop(kind: Kind, address: SocketAddr, roots: &Arc<RootCertStore>) -> Result<Duration> {
-    let tls = Arc::new(ClientConfig::builder().with_root_certificates(Arc::clone(roots)).with_no_client_auth());
+    let tls = Arc::new(client_builder(roots)?.with_no_client_auth());
     let started = Instant::now();
     let before = thread_time()?;
     for batch in 1..=SECONDS * BATCHES_PER_SECOND {
@@ -104,11 +113,12 @@ async fn agent(program: PathBuf, check: &Value) -> Result<Duration> {
 fn bare_handshake(cluster: &Cluster, roots: &Arc<RootCertStore>) -> Result<Duration> {
     let chain = vec![CertificateDer::from_pem_file(cluster.dir.join(CERTIFICATE))?];
     let key = PrivateKeyDer::from_pem_file(cluster.dir.join(KEY))?;
-    let clients = WebPkiClientVerifier::builder(Arc::clone(roots)).build()?;
-    let server = ServerConfig::builder().with_client_cert_verifier(clients);
+    let clients =
+        WebPkiClientVerifier::builder_with_provider(Arc::clone(roots), lictor_pki::provider().into()).build()?;
+    let builder = ServerConfig::builder_with_provider(lictor_pki::provider().into());
+    let server = builder.with_safe_default_protocol_versions()?.with_client_cert_verifier(clients);
     let server = Arc::new(server.with_single_cert(chain.clone(), key.clone_key())?);
-    let mut client =
-        ClientConfig::builder().with_root_certificates(Arc::clone(roots)).with_client_auth_cert(chain, key)?;
+    let mut client = client_builder(roots)?.with_client_auth_cert(chain, key)?;
     client.resumption = rustls::client::Resumption::disabled();
     let client = Arc::new(client);
     let mut total = Duration::ZERO;

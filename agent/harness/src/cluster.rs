@@ -96,6 +96,7 @@ impl Cluster {
     /// A cluster of another program than [`lictor`].
     pub fn of(program: PathBuf) -> Result<Self> {
         // reqwest leaves the choice of the cryptography provider to the program. Setting it twice does no harm.
+        #[expect(deprecated, reason = "ring has no post-quantum key exchange")]
         let _ = rustls::crypto::ring::default_provider().install_default();
         let (network, claim) =
             free_network().ok_or("no free network in 127.128.0.0/9; does this system have all of 127.0.0.0/8?")?;

@@ -12,6 +12,7 @@ use webpki::ring as builtin;
 
 /// The cryptography of every TLS connection.
 pub fn provider() -> CryptoProvider {
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange, but aws-lc takes minutes to build")]
     let mut provider = rustls::crypto::ring::default_provider();
     provider.kx_groups.push(&secp521r1::Group);
     CryptoProvider { signature_verification_algorithms: ALGORITHMS, key_provider: &Keys, ..provider }

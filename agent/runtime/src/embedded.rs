@@ -120,6 +120,6 @@ async fn run(
         agent.forget_peers_after_leave();
     }
     tokio::time::sleep(FLUSH_DELAY).await;
-    agent.stop(ExitCode::SUCCESS).await;
+    let _ = agent.stop(ExitCode::SUCCESS).await;
     Ok(exit_reason)
 }

@@ -24,7 +24,6 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(agent::LEAVE_TIMEOUT.as_secs
 const DRAIN_IDLE_TIME: Duration = Duration::from_millis(250);
 
 /// Runs an agent until it is stopped. The exit code is Consul's: 0 after a graceful leave, else 1.
-#[must_use]
 pub fn run(config: Resolved, sources: Box<dyn ConfigSource>) -> ExitCode {
     let log = match log::start(&config.log) {
         Ok(log) => log,

@@ -24,7 +24,7 @@ pub(crate) async fn send(agent: &impl Agent, registry: &Registry, is_mesh: bool)
     let mut log = FailureLog::new("the report of failing instances".to_owned());
     // By upstream: the tick of its last report, and the summary of that if it was accepted.
     let mut sent = HashMap::new();
-    for tick in 1_u64.. {
+    for tick in 1..u64::MAX {
         agent.sleep(TICK).await;
         sent.retain(|_, (last, _)| tick - *last < INTERVAL);
         let is_reported = |upstream: &Upstream| {

@@ -8,7 +8,7 @@ use file::{File, SECTOR};
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
 use lictor_consensus::store::{Directory, SegmentOptions};
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -258,44 +258,44 @@ fn to_usize(offset: u64) -> io::Result<usize> {
 }
 
 impl StorageBackend for MountedFile {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.disk.image().file(self.segment)?.bytes().len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let mut image = self.disk.image();
         let start = to_usize(offset)?;
         let found = image.file(self.segment)?.bytes().get(start..start + out.len());
-        out.copy_from_slice(found.ok_or(io::ErrorKind::UnexpectedEof)?);
+        out.copy_from_slice(found.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?);
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let mut image = self.image()?;
         let length = to_usize(len)?;
         let space = image.space;
         let file = image.file(self.segment)?;
         if space != Space::Free && length > file.bytes().len() {
-            return Err(io::ErrorKind::StorageFull.into());
+            return Err(BackendError::Io(io::ErrorKind::StorageFull.into()));
         }
         file.set_len(length);
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let mut image = self.image()?;
         if let Err(error) = image.begin_sync() {
             // Only segments are written again when the store is opened.
             if self.segment.is_some() {
                 image.file(self.segment)?.forget_writes();
             }
-            return Err(error);
+            return Err(error.into());
         }
         image.file(self.segment)?.sync();
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let start = to_usize(offset)?;
         self.tear_write(start, data)?;
         let mut image = self.image()?;
@@ -309,7 +309,7 @@ impl StorageBackend for MountedFile {
         if fitting > 0 {
             file.write(start, &data[..fitting]);
         }
-        if fitting < data.len() { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
+        if fitting < data.len() { Err(BackendError::Io(io::ErrorKind::StorageFull.into())) } else { Ok(()) }
     }
 }
 

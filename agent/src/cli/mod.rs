@@ -488,7 +488,6 @@ pub(crate) fn root(named: impl Fn(&str) -> bool) -> Command {
 
 /// Runs the command line of this process. A link to the program called `consul` behaves the same, except that `version`
 /// then shows Consul's level first.
-#[must_use]
 pub fn main() -> ExitCode {
     let words: Result<Vec<String>, _> = std::env::args_os().skip(1).map(std::ffi::OsString::into_string).collect();
     let words = match words {

@@ -54,7 +54,9 @@ pub async fn tcp(server: Ipv4Addr, name: &str, kind: RecordType) -> Option<Messa
 pub async fn tls(server: Ipv4Addr, ca: &[u8], name: &str, kind: RecordType) -> Option<Message> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(ca).expect("PEM")).expect("an authority");
-    let mut config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let builder = ClientConfig::builder_with_provider(lictor_pki::provider().into());
+    let mut config =
+        builder.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots).with_no_client_auth();
     config.alpn_protocols = vec![b"dot".to_vec()];
     let stream = TcpStream::connect(SocketAddr::from((server, 8600))).await.ok()?;
     let named = ServerName::try_from("localhost").expect("a name");

@@ -82,7 +82,9 @@ impl StandIn {
 fn acceptor(directory: &Path) -> TlsAcceptor {
     let chain = vec![CertificateDer::from_pem_file(directory.join("certificate.pem")).unwrap()];
     let key = PrivateKeyDer::from_pem_file(directory.join("key.pem")).unwrap();
-    Arc::new(rustls::ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key).unwrap()).into()
+    let builder = rustls::ServerConfig::builder_with_provider(lictor_pki::provider().into());
+    let builder = builder.with_safe_default_protocol_versions().unwrap();
+    Arc::new(builder.with_no_client_auth().with_single_cert(chain, key).unwrap()).into()
 }
 
 async fn exchange(stream: impl AsyncRead + AsyncWrite + Unpin, state: &Mutex<State>) -> std::io::Result<()> {

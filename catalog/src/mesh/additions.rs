@@ -125,7 +125,7 @@ mod tests {
         assert_eq!(shown["UpstreamConfig"]["Overrides"][1]["PassiveHealthCheck"], json!({"Consecutive5xx": 3}));
         assert_eq!((&shown["MaxRequestHeadersKB"], shown.get("Meta"), entry.validate()), (&json!(96), None, Ok(())));
         assert_eq!(ConfigEntry::decode(&shown).unwrap(), entry);
-        let bytes = postcard::to_allocvec(&entry).unwrap();
+        let bytes = postcard::to_vec(&entry).unwrap();
         assert!(String::from_utf8_lossy(&bytes).contains(r#""Meta":{"lictor-field:/MaxRequestHeadersKB":"96","#));
         assert_eq!(postcard::from_bytes::<ConfigEntry>(&bytes).unwrap(), entry);
         assert!(defaults(&json!({"EnforcingConsecutiveGatewayFailure": 101})).validate().is_err());

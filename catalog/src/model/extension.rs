@@ -72,9 +72,9 @@ mod tests {
     #[test]
     fn without_ports_the_bytes_are_those_of_an_option() {
         for locality in [None, Some(place())] {
-            let first = postcard::to_allocvec(&locality).expect("a plain value");
+            let first = postcard::to_vec(&locality).expect("a plain value");
             let extension = Extension { locality, ports: Vec::new() };
-            assert_eq!(postcard::to_allocvec(&extension).expect("a plain value"), first);
+            assert_eq!(postcard::to_vec(&extension).expect("a plain value"), first);
             assert_eq!(postcard::from_bytes(&first), Ok(extension));
         }
     }
@@ -84,7 +84,7 @@ mod tests {
         let ports = vec![ServicePort { name: "http".to_owned(), port: 80, default: true }];
         for locality in [None, Some(place())] {
             let extension = Extension { locality, ports: ports.clone() };
-            let bytes = postcard::to_allocvec(&extension).expect("a plain value");
+            let bytes = postcard::to_vec(&extension).expect("a plain value");
             assert_eq!(bytes[0], 2, "no reader of the first layout takes it for something else");
             assert_eq!(postcard::from_bytes(&bytes), Ok(extension));
         }

@@ -65,8 +65,8 @@ impl From<KvEntry<'_>> for KvRow {
     fn from(entry: KvEntry<'_>) -> Self {
         // Room for the fields beside key and value.
         let buffer = Vec::with_capacity(entry.key.len() + entry.value.len() + 64);
-        let packed =
-            postcard::to_extend(&entry, buffer).expect("an entry is a plain value and memory is the only sink");
+        let packed = postcard::serialize_with_flavor(&entry, buffer)
+            .expect("an entry is a plain value and memory is the only sink");
         Self(packed.into())
     }
 }

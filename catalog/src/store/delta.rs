@@ -149,7 +149,7 @@ pub(crate) const fn mix(sum: u64, value: u64) -> u64 {
 
 /// Mixes in each byte of a value's encoding.
 pub(crate) fn mix_encoded(sum: u64, value: &impl serde::Serialize) -> u64 {
-    postcard::to_extend(value, Vec::new()).into_iter().flatten().map(u64::from).fold(sum, mix)
+    postcard::to_vec(value).into_iter().flatten().map(u64::from).fold(sum, mix)
 }
 
 impl Store {

@@ -58,7 +58,7 @@ pub(super) fn sequence(mut rows: impl Iterator<Item: Serialize> + Send + Sync + 
 
 /// Appends a value to `out`.
 pub(super) fn encode<T: Serialize>(out: Vec<u8>, value: &T) -> Vec<u8> {
-    postcard::to_extend(value, out).expect("a row is a plain value and memory is the only sink")
+    postcard::serialize_with_flavor(value, out).expect("a row is a plain value and memory is the only sink")
 }
 
 /// Decodes a value and advances `bytes` past it.

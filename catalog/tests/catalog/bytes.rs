@@ -542,7 +542,7 @@ fn feature_level_10_is_pinned() {
 fn the_scopes_of_the_mesh_are_pinned() {
     let scopes = [Scope::Connect, Scope::Ingress, Scope::Virtual].map(|scope| scope("db".to_owned()));
     for (scope, stored) in scopes.into_iter().zip(["05026462", "06026462", "07026462"].map(unhex)) {
-        assert_eq!(postcard::to_allocvec(&scope).expect("a plain value"), stored);
+        assert_eq!(postcard::to_vec(&scope).expect("a plain value"), stored);
         assert_eq!(postcard::from_bytes(&stored), Ok(scope));
     }
 }

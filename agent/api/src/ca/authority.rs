@@ -351,7 +351,6 @@ mod tests {
 
     #[test]
     fn a_leaf_verifies_against_its_root_for_as_long_as_it_is_valid() {
-        let _ = rustls::crypto::ring::default_provider().install_default();
         let authority = generate_root(Uuid::from_u128(7), Signing::default(), NOW).expect("a root");
         let key = generate().expect("a key").public;
         let life = 72 * 3600;
@@ -359,7 +358,9 @@ mod tests {
         assert_eq!(leaf.uri, "spiffe://00000000-0000-0000-0000-000000000007.consul/ns/default/dc/dc1/svc/web");
         assert_eq!((leaf.not_before, leaf.not_after), (NOW - SKEW, NOW + life));
         let verify = |authority: &Authority, at: u64| {
-            let verifier = WebPkiClientVerifier::builder(trusting(authority)).build().expect("a verifier");
+            let verifier =
+                WebPkiClientVerifier::builder_with_provider(trusting(authority), lictor_pki::provider().into());
+            let verifier = verifier.build().expect("a verifier");
             let certificate = CertificateDer::from(leaf.der.clone());
             verifier.verify_client_cert(&certificate, &[], UnixTime::since_unix_epoch(Duration::from_secs(at))).is_ok()
         };
@@ -420,7 +421,7 @@ mod tests {
 
     #[test]
     fn two_services_shake_hands_with_their_certificates() {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(lictor_pki::provider());
         let authority = generate_root(Uuid::from_u128(7), Signing::default(), NOW).expect("a root");
         let service = |name: &str| {
             let key = generate().expect("a key");

@@ -2,8 +2,9 @@
 //! the size of a body alone is a poor bound.
 
 use super::Malformed;
-use postcard::de_flavors::{Flavor, Slice};
+use postcard::de_flavors::{Flavor, Slice, UnexpectedEnd};
 use serde::de::DeserializeOwned;
+use std::convert::Infallible;
 
 /// Maximum number of bytes outside of strings. Every value takes one or more; a check takes about 25.
 const STRUCTURE_MAX: usize = 1 << 19;
@@ -15,10 +16,11 @@ struct Budget<'de> {
 
 impl<'de> Flavor<'de> for Budget<'de> {
     type Remainder = &'de [u8];
-    type Source = &'de [u8];
+    type PopError = UnexpectedEnd;
+    type FinalizeError = Infallible;
 
-    fn pop(&mut self) -> postcard::Result<u8> {
-        self.left = self.left.checked_sub(1).ok_or(postcard::Error::DeserializeUnexpectedEnd)?;
+    fn pop(&mut self) -> Result<u8, UnexpectedEnd> {
+        self.left = self.left.checked_sub(1).ok_or(UnexpectedEnd)?;
         self.input.pop()
     }
 
@@ -26,11 +28,11 @@ impl<'de> Flavor<'de> for Budget<'de> {
         self.input.size_hint()
     }
 
-    fn try_take_n(&mut self, count: usize) -> postcard::Result<&'de [u8]> {
+    fn try_take_n(&mut self, count: usize) -> Result<&'de [u8], UnexpectedEnd> {
         self.input.try_take_n(count)
     }
 
-    fn finalize(self) -> postcard::Result<&'de [u8]> {
+    fn finalize(self) -> Result<&'de [u8], Infallible> {
         self.input.finalize()
     }
 }

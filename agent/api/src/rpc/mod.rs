@@ -355,7 +355,7 @@ pub struct Malformed;
 #[must_use]
 pub fn encode(message: &impl Serialize) -> Bytes {
     // Growing the buffer costs more than a pass that only counts.
-    let mut encoded = vec![0; postcard::experimental::serialized_size(message).unwrap_or_default()];
+    let mut encoded = vec![0; postcard::serialized_size(message).unwrap_or_default()];
     postcard::to_slice(message, &mut encoded).expect("a message is a plain value and memory is the only sink");
     encoded.into()
 }
@@ -363,10 +363,7 @@ pub fn encode(message: &impl Serialize) -> Bytes {
 /// # Errors
 /// [`Malformed`]; trailing bytes count as damage.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Malformed> {
-    match postcard::take_from_bytes(bytes) {
-        Ok((message, [])) => Ok(message),
-        Ok(_) | Err(_) => Err(Malformed),
-    }
+    postcard::from_bytes_exact(bytes).or(Err(Malformed))
 }
 
 #[cfg(test)]

@@ -40,7 +40,8 @@ fn certificate(names: &[&str]) -> (String, TlsAcceptor) {
     let own = rcgen::generate_simple_self_signed(names.iter().map(ToString::to_string).collect::<Vec<_>>()).unwrap();
     let pem = format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", STANDARD.encode(own.cert.der()));
     let key = PrivatePkcs8KeyDer::from(own.signing_key.serialize_der());
-    let config = rustls::ServerConfig::builder().with_no_client_auth();
+    let builder = rustls::ServerConfig::builder_with_provider(lictor_pki::provider().into());
+    let config = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     let config = config.with_single_cert(vec![own.cert.der().clone()], key.into()).unwrap();
     (pem, Arc::new(config).into())
 }

@@ -325,7 +325,7 @@ impl Change {
         }
 
         if !self.names.is_empty() {
-            theirs.context = postcard::to_allocvec(&self.names).map_err(|_postcard| Malformed)?.into();
+            theirs.context = postcard::to_vec(&self.names).map_err(|_postcard| Malformed)?.into();
         }
         Ok(theirs)
     }
@@ -350,7 +350,7 @@ impl SnapshotHandle {
         if self.index == 0 || self.term == 0 || self.names.len() > MEMBERS_MAX || !self.conf.is_sane() {
             return Err(Malformed);
         }
-        let data = postcard::to_allocvec(&self.names).map_err(|_postcard| Malformed)?.into();
+        let data = postcard::to_vec(&self.names).map_err(|_postcard| Malformed)?.into();
         let mut snapshot = pb::Snapshot { data, ..pb::Snapshot::default() };
         let meta = snapshot.mut_metadata();
         meta.index = self.index;

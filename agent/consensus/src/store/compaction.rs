@@ -141,9 +141,9 @@ fn snapshot_index(transaction: &WriteTransaction) -> Result<u64, redb::Error> {
 fn sweep(transaction: &WriteTransaction, index: u64, before: u64, budget: usize) -> Result<bool, redb::Error> {
     let mut chunks = transaction.open_table(CHUNKS)?;
     let mut log = transaction.open_table(LOG)?;
-    let mut swept = remove(chunks.extract_from_if(..(index, 0), |_, _| true)?, budget)?;
-    swept |= remove(chunks.extract_from_if((index + 1, 0).., |_, _| true)?, budget)?;
-    swept |= remove(log.extract_from_if(..before, |_, _| true)?, budget)?;
+    let mut swept = remove(chunks.extract_if(..(index, 0), |_, _| true)?, budget)?;
+    swept |= remove(chunks.extract_if((index + 1, 0).., |_, _| true)?, budget)?;
+    swept |= remove(log.extract_if(..before, |_, _| true)?, budget)?;
     Ok(swept)
 }
 

@@ -4,7 +4,7 @@
 use crate::os;
 use lictor_base::os::is_full;
 use lictor_base::sync::lock;
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 use std::io;
 use std::sync::{Arc, Mutex};
 
@@ -40,7 +40,8 @@ impl FailureRecorder {
         lock(&self.0).clone()
     }
 
-    pub(super) fn record<T>(&self, call: &'static str, result: io::Result<T>) -> io::Result<T> {
+    pub(super) fn record<T>(&self, call: &'static str, result: Result<T, impl Into<io::Error>>) -> io::Result<T> {
+        let result = result.map_err(Into::into);
         if let Err(error) = &result {
             let mut first = lock(&self.0);
             first.get_or_insert_with(|| Failure { call, kind: error.kind(), text: error.to_string() });
@@ -52,9 +53,9 @@ impl FailureRecorder {
     pub(super) fn record_unless_exhausted<T>(
         &self,
         call: &'static str,
-        result: io::Result<T>,
+        result: Result<T, impl Into<io::Error>>,
     ) -> io::Result<Option<T>> {
-        match result {
+        match result.map_err(Into::into) {
             Err(error) if is_full(&error) || os::is_too_many_open_files(&error) => Ok(None),
             result => self.record(call, result).map(Some),
         }
@@ -75,27 +76,27 @@ impl<B: StorageBackend> RecordingBackend<B> {
 }
 
 impl<B: StorageBackend> StorageBackend for RecordingBackend<B> {
-    fn len(&self) -> io::Result<u64> {
-        self.failures.record("length", self.inner.len())
+    fn len(&self) -> Result<u64, BackendError> {
+        Ok(self.failures.record("length", self.inner.len())?)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.failures.record("read", self.inner.read(offset, out))
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        Ok(self.failures.record("read", self.inner.read(offset, out))?)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.failures.record("grow", self.inner.set_len(len))
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        Ok(self.failures.record("grow", self.inner.set_len(len))?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        self.failures.record("sync", self.inner.sync_data())
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.failures.record("sync", self.inner.sync_data())?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.failures.record("write", self.inner.write(offset, data))
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.failures.record("write", self.inner.write(offset, data))?)
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.inner.close()
     }
 }

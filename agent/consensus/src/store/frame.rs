@@ -104,14 +104,11 @@ pub(super) struct Frame {
 
 impl Frame {
     pub(super) fn encode(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).expect("serializing to a Vec cannot fail")
+        postcard::to_vec(self).expect("serializing to a Vec cannot fail")
     }
 
     fn decode(payload: &[u8]) -> Option<Self> {
-        match postcard::take_from_bytes(payload) {
-            Ok((frame, [])) => Some(frame),
-            _ => None,
-        }
+        postcard::from_bytes_exact(payload).ok()
     }
 }
 

@@ -97,7 +97,7 @@ pub use overlay::Overlay;
 
 use super::{EngineId, Snapshot, Write};
 use bytes::Bytes;
-use redb::{ReadableDatabase as _, Table, TableDefinition};
+use redb::{ReadableDatabase as _, ReadableTable as _, Table, TableDefinition};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;

@@ -1,7 +1,7 @@
 //! Reads a database on a full disk. redb writes while it opens a file, so those writes are kept in memory.
 
 use lictor_base::sync::lock;
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 use std::io;
 use std::sync::Mutex;
 
@@ -30,18 +30,18 @@ fn position(offset: u64, start: u64, length: usize) -> usize {
 }
 
 impl<B: StorageBackend> StorageBackend for Overlay<B> {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(lock(&self.changes).iter().fold(self.inner.len()?, |length, change| match change {
             Change::Write { offset, data } => length.max(offset + data.len() as u64),
             Change::Length(length) => *length,
         }))
     }
 
-    fn read(&self, start: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, start: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let length = out.len();
         let end = start.saturating_add(length as u64);
         if end > self.len()? {
-            return Err(io::ErrorKind::UnexpectedEof.into());
+            return Err(BackendError::Io(io::ErrorKind::UnexpectedEof.into()));
         }
 
         let (stored, added) = out.split_at_mut(position(self.inner.len()?, start, length));
@@ -62,21 +62,21 @@ impl<B: StorageBackend> StorageBackend for Overlay<B> {
         Ok(())
     }
 
-    fn set_len(&self, length: u64) -> io::Result<()> {
+    fn set_len(&self, length: u64) -> Result<(), BackendError> {
         lock(&self.changes).push(Change::Length(length));
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         lock(&self.changes).push(Change::Write { offset, data: data.to_vec() });
         Ok(())
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.inner.close()
     }
 }

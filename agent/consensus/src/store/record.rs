@@ -35,14 +35,11 @@ pub(super) fn chunk_place(index: u64, number: u64) -> [u8; 16] {
 
 /// The snapshot and the number of rows that its state has.
 pub(super) fn encode_snapshot(snapshot: &Snapshot, chunks: u64) -> Bytes {
-    postcard::to_allocvec(&(snapshot, chunks)).expect("serializing to a Vec cannot fail").into()
+    postcard::to_vec(&(snapshot, chunks)).expect("serializing to a Vec cannot fail").into()
 }
 
 pub(super) fn decode_snapshot(payload: &[u8]) -> Option<(Snapshot, u64)> {
-    match postcard::take_from_bytes(payload) {
-        Ok((stored, [])) => Some(stored),
-        _ => None,
-    }
+    postcard::from_bytes_exact(payload).ok()
 }
 
 #[cfg(test)]

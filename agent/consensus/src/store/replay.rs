@@ -136,7 +136,7 @@ impl LogStore {
             if let Some((offset, frame)) = &tail {
                 file.write(*offset, frame)?;
             }
-            file.sync_data()
+            Ok(file.sync_data()?)
         };
         repair().map_err(|cause| io_error(&self.segment_path(extents.last()), cause))?;
 

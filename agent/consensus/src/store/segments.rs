@@ -28,11 +28,11 @@ pub(super) struct Manifest {
 
 impl Manifest {
     pub(super) fn encode(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).expect("serializing to a Vec cannot fail")
+        postcard::to_vec(self).expect("serializing to a Vec cannot fail")
     }
 
     pub(super) fn decode(payload: &[u8]) -> Option<Self> {
-        let (manifest, []) = postcard::take_from_bytes::<Self>(payload).ok()? else { return None };
+        let manifest: Self = postcard::from_bytes_exact(payload).ok()?;
         // The numbers must not overflow while the store runs.
         (!manifest.lengths.is_empty() && manifest.first < u64::MAX / 2).then_some(manifest)
     }

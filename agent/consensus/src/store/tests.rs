@@ -5,7 +5,7 @@ use crate::file::FileBackend;
 use crate::raft::{Raft, bootstrap};
 use crate::{Committed, Config, Engine as _, Index, Member, Members};
 use lictor_base::rng::Rng;
-use redb::{ReadableTableMetadata as _, StorageBackend};
+use redb::{BackendError, ReadableTableMetadata as _, StorageBackend};
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard};
 
@@ -78,34 +78,35 @@ impl Disk {
 }
 
 impl StorageBackend for Disk {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.lock().seen.len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let from = usize::try_from(offset).unwrap();
         let bytes = self.lock();
-        let found = bytes.seen.get(from..from + out.len()).ok_or(io::ErrorKind::UnexpectedEof)?;
+        let found =
+            bytes.seen.get(from..from + out.len()).ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))?;
         out.copy_from_slice(found);
         Ok(())
     }
 
-    fn set_len(&self, length: u64) -> io::Result<()> {
-        self.change(Op::Length(length))
+    fn set_len(&self, length: u64) -> Result<(), BackendError> {
+        Ok(self.change(Op::Length(length))?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let mut bytes = self.lock();
         if bytes.sync_fails {
-            return Err(io::Error::other("the disk is gone"));
+            return Err(io::Error::other("the disk is gone").into());
         }
         bytes.durable = bytes.seen.clone();
         bytes.unsynced.clear();
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.change(Op::Write(offset, data.to_vec()))
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.change(Op::Write(offset, data.to_vec()))?)
     }
 }
 

@@ -51,7 +51,7 @@ impl LogStore {
     pub(super) fn write_watermark(&self) -> io::Result<()> {
         let Some(segments) = &self.segments else { return Ok(()) };
         let directory = &self.options.directory;
-        let payload = postcard::to_allocvec(&(segments.watermark(), FORMAT, directory.boot_id()));
+        let payload = postcard::to_vec(&(segments.watermark(), FORMAT, directory.boot_id()));
         let payload = payload.expect("serializing to a Vec cannot fail");
         let content = record::with_checksum(&self.engine.0.to_le_bytes(), &payload);
         self.failures().record("write", directory.write_watermark(&content))

@@ -192,7 +192,7 @@ pub(crate) async fn write<H: Host>(
     deadline: Instant,
 ) -> Result<Outcome, WriteError> {
     let Some(gates) = gates(host) else { return host.write(command, deadline).await };
-    let cost = ENTRY_COST + postcard::experimental::serialized_size(&command).unwrap_or_default();
+    let cost = ENTRY_COST + postcard::serialized_size(&command).unwrap_or_default();
     let requester = || Requester {
         token: accessor(principal),
         address: call.and_then(|call| call.source),

@@ -27,7 +27,7 @@ impl Recorder {
     /// Adds `count` equal values.
     pub(crate) fn add(&self, count: u64, value: f64) {
         let add_to = |sum: &AtomicU64, by: f64| {
-            let _ = sum.fetch_update(Relaxed, Relaxed, |bits| Some((f64::from_bits(bits) + by).to_bits()));
+            sum.update(Relaxed, Relaxed, |bits| (f64::from_bits(bits) + by).to_bits());
         };
         let times = count as f64;
         let bits = value.to_bits();

@@ -161,6 +161,7 @@ impl Sender {
         }
     }
 
+    #[expect(clippy::result_large_err, reason = "hyper returns a request that it has not sent")]
     pub(super) fn send(
         &mut self,
         request: Request<Body>,

@@ -47,7 +47,7 @@ impl Links {
         for link in open {
             let age = |sweeps: u8| (sweeps > 0).then(|| sweeps.saturating_add(1));
             let is_silent =
-                link.silent_sweeps.fetch_update(Relaxed, Relaxed, age).is_ok_and(|sweeps| sweeps >= SILENT_SWEEPS);
+                link.silent_sweeps.try_update(Relaxed, Relaxed, age).is_ok_and(|sweeps| sweeps >= SILENT_SWEEPS);
             let overdue = link.instance.upgrade().filter(&mut is_overdue);
             if let Some(instance) = &overdue
                 && !link.is_removed.swap(true, Relaxed)

@@ -165,7 +165,7 @@ impl<A: Agent> Runner<'_, A> {
             let result = self.engine.identity().await;
             self.identity.replace(Some(result.as_ref().unwrap_or(&self.settings.host_name).clone()));
             self.needs_comparison.notify_one();
-            let Err(error) = result else { return std::future::pending().await };
+            let Err(error) = result else { std::future::pending().await };
             failures.log([format!("the sync's host name stands for the engine's identity: {error}")]);
             sleep(backoff.delay(&mut Rng::new(now().0))).await;
         }

@@ -29,10 +29,10 @@ fn der(pem: &Value) -> CertificateDer<'static> {
 
 #[track_caller]
 fn verified(leaf: &Value, roots: &Value) {
-    let _ = rustls::crypto::ring::default_provider().install_default();
     let mut store = RootCertStore::empty();
     store.add(der(&roots["Roots"][0]["RootCert"])).unwrap();
-    let verifier = WebPkiClientVerifier::builder(Arc::new(store)).build().unwrap();
+    let verifier =
+        WebPkiClientVerifier::builder_with_provider(Arc::new(store), lictor_pki::provider().into()).build().unwrap();
     verifier.verify_client_cert(&der(&leaf["CertPEM"]), &[], UnixTime::now()).unwrap();
 }
 

@@ -146,7 +146,7 @@ async fn run(cluster: &Cluster, agent: &Agent, case: Case) {
     if case.ending == Ending::SenderResets {
         socket2::SockRef::from(&sender).set_linger(Some(Duration::ZERO)).unwrap();
     }
-    let _open = Some(sender).filter(|_| !matches!(case.ending, Ending::Exit | Ending::SenderResets));
+    let _open = (!matches!(case.ending, Ending::Exit | Ending::SenderResets)).then_some(sender);
     match (case.ending, &server_sidecar) {
         (Ending::Exit, Some(server)) if !case.is_upload => server.signal(SIGTERM),
         (Ending::Exit, _) if case.is_upload => client_sidecar.type_line("exit"),

@@ -79,7 +79,7 @@ fn decode(bytes: &mut [u8], request: &Message) -> Option<Message> {
 
 fn parse(bytes: &[u8]) -> Option<Message> {
     // hickory reserves memory by the four counts in the header. No entry is shorter than five bytes.
-    let counts = bytes.get(4..12)?.chunks_exact(2).map(|count| usize::from(u16::from_be_bytes([count[0], count[1]])));
+    let counts = bytes.get(4..12)?.as_chunks().0.iter().map(|count| usize::from(u16::from_be_bytes(*count)));
     if counts.sum::<usize>() * 5 > bytes.len() {
         return None;
     }

@@ -82,11 +82,13 @@ fn hash_row(instance @ Instance { node, service, .. }: &Instance, hasher: &mut D
     service.extension.locality.as_ref().map(|locality| &locality.zone).hash(hasher);
 }
 
+fn split(tags: &str) -> impl Iterator<Item = &[u8]> {
+    tags.as_bytes().as_chunks::<TAG_SIZE>().0.iter().map(|tag| &tag[..])
+}
+
 pub(super) fn encode(instances: &[Instance], tags: &str, datacenter: &str) -> Encoded {
-    let known = tags
-        .as_bytes()
-        .chunks_exact(TAG_SIZE)
-        .filter_map(|tag| Some((u8::from_str_radix(str::from_utf8(&tag[..2]).ok()?, 16).ok()?, tag)));
+    let known =
+        split(tags).filter_map(|tag| Some((u8::from_str_radix(str::from_utf8(&tag[..2]).ok()?, 16).ok()?, tag)));
     let known: BTreeMap<_, _> = known.collect();
 
     let mut buckets: BTreeMap<u8, (DefaultHasher, Vec<_>)> =
@@ -127,7 +129,7 @@ pub fn has_instances(tags: &str, response: &[u8]) -> bool {
     // Any other row is an instance.
     let Ok(emptied) = serde_json::from_slice::<Vec<Head<'_>>>(response) else { return true };
     let empty = digest(&DefaultHasher::new());
-    let mut filled = tags.as_bytes().chunks_exact(TAG_SIZE).filter(|tag| !tag.ends_with(empty.as_bytes()));
+    let mut filled = split(tags).filter(|tag| !tag.ends_with(empty.as_bytes()));
     filled.any(|tag| !emptied.iter().any(|head| head.bucket.as_bytes().starts_with(&tag[..2])))
 }
 

@@ -133,7 +133,7 @@ impl Encoded {
 
 /// The rows of a subscribed view, after the nodes whose rows they replace. Without those, they are only added.
 pub(crate) fn view(replaced: Option<&[Arc<str>]>, rows: &Store) -> Encoded {
-    let mut body = postcard::to_allocvec(&replaced).expect("names are plain values and memory is the only sink");
+    let mut body = postcard::to_vec(&replaced).expect("names are plain values and memory is the only sink");
     rows.chunks().for_each(|chunk| body.extend_from_slice(&chunk));
     Encoded::bytes(body)
 }

@@ -19,7 +19,7 @@ pub(crate) struct NextHop {
 impl NextHop {
     /// `None` unless the URL is that of a plain HTTP proxy.
     pub(crate) fn parse(url: &str) -> Option<Self> {
-        let hop = Self::new(&Matcher::builder().http(url).build().intercept(&Uri::from_static("http://host"))?)?;
+        let hop = Self::new(&Matcher::builder().http(url).build_lossy().intercept(&Uri::from_static("http://host"))?)?;
         // With a `/` in the password, the credentials would be taken for the address, and logged.
         (hop.credentials.is_some() || !url.contains('@')).then_some(hop)
     }
@@ -46,7 +46,7 @@ impl NextHops {
     pub(crate) fn new(http: &str, https: &str, no_proxy: &str) -> Self {
         let entries = no_proxy.split([',', ' ']).chain(["localhost", "127.0.0.1", "::1"]);
         let exceptions = Vec::from_iter(entries.map(|entry| entry.trim_start_matches("*.").to_ascii_lowercase()));
-        Self { matcher: Matcher::builder().http(http).https(https).no(exceptions.join(",")).build(), exceptions }
+        Self { matcher: Matcher::builder().http(http).https(https).no(exceptions.join(",")).build_lossy(), exceptions }
     }
 
     /// `None` for a direct connection.

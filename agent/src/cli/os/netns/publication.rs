@@ -45,6 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[expect(clippy::single_range_in_vec_init, reason = "lists of ranges")]
     fn published_ports_are_found_in_both_syntaxes() {
         for (rule, expected) in [
             (r#"iifname != "docker0" tcp dport 81 counter packets 0 bytes 0 dnat to 172.17.0.2:80"#, vec![81..=81]),
