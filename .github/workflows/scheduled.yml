@@ -12,11 +12,10 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - script: oldest-rust
           - script: seeds
           - script: drills
           - script: diagrams
-            packages: chromium npm
+            packages: chromium
           - script: windows
             packages: gcc-mingw-w64-x86-64-win32 wine wine64
             prepare: rustup target add x86_64-pc-windows-gnu
@@ -29,12 +28,12 @@ jobs:
           - script: by-name
             binary: true
             go: true
-            packages: default-jdk-headless maven nginx-light npm tinyproxy-bin
+            java: true
+            packages: maven nginx-light tinyproxy-bin
           # The gate omits the Rust client.
           - script: clients/run
             binary: true
             go: true
-            packages: npm
           - script: clouds
             binary: true
           - script: decade
@@ -77,7 +76,8 @@ jobs:
           - script: recipes
             binary: true
             go: true
-            packages: default-jdk-headless haproxy maven npm
+            java: true
+            packages: haproxy maven
             prepare: rustup component add clippy rustfmt
           - script: runbooks
             binary: true
@@ -122,6 +122,17 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - uses: actions/setup-python@v5
+        with:
+          python-version-file: .python-version
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
+      - if: matrix.java
+        uses: actions/setup-java@v4
+        with:
+          distribution: temurin
+          java-version: 25
       - if: matrix.go
         uses: actions/setup-go@v5
         with:

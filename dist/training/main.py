@@ -20,7 +20,18 @@ from random import Random
 from typing import TypeVar
 
 import workload
-from cluster import APPLICATION_TOKEN, CLIENTS, MANAGEMENT_TOKEN, PORTS, RECURSOR, SERVERS, Client, Cluster, address, retry
+from cluster import (
+    APPLICATION_TOKEN,
+    CLIENTS,
+    MANAGEMENT_TOKEN,
+    PORTS,
+    RECURSOR,
+    SERVERS,
+    Client,
+    Cluster,
+    address,
+    retry,
+)
 
 Target = TypeVar("Target")
 # Most requests go through client agents.

@@ -7,6 +7,7 @@ import signal
 import subprocess
 import threading
 import time
+from itertools import pairwise
 from pathlib import Path
 
 ROOT = "00000000-0000-4000-8000-000000000001"
@@ -15,7 +16,7 @@ STOP = threading.Event()
 
 
 def run(*command, code=0):
-    done = subprocess.run(command, capture_output=True, text=True, timeout=200)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=200, check=False)
     assert code in (None, done.returncode), (command, done.stdout, done.stderr)
     return done.stdout + done.stderr
 
@@ -149,7 +150,7 @@ class Programs:
         assert not self.empty, self.empty[0]
         print(f"ok: none of {len(self.queries)} DNS answers was empty")
         holds = sorted(self.holds)
-        assert all(first[1] < second[0] for first, second in zip(holds, holds[1:]))
+        assert all(first[1] < second[0] for first, second in pairwise(holds))
         assert {hold[2] for hold in holds} == {"consul", "lictor"} and holds[-1][0] > time.monotonic() - 30
         print(f"ok: the lock was held {len(holds)} times, never twice at once")
         assert len(set(self.raised)) == len(self.raised) <= agent.get("kv/app/counter?raw") <= len(self.raised) + len(self.unknown)

@@ -13,7 +13,7 @@ import requests
 
 async def with_urllib(url):
     while True:
-        with urllib.request.urlopen(url) as response:
+        with urllib.request.urlopen(url) as response:  # noqa: ASYNC210 (nothing else runs)
             yield response.read()
 
 

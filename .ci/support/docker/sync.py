@@ -11,7 +11,18 @@ import time
 import urllib.request
 from pathlib import Path
 
-from host import NODE, api, catalog, create_token, run, spawn, start_agent, start_cluster, sync_command, within
+from host import (
+    NODE,
+    api,
+    catalog,
+    create_token,
+    run,
+    spawn,
+    start_agent,
+    start_cluster,
+    sync_command,
+    within,
+)
 
 ENGINE = sys.argv[1]
 SOCKET = os.environ["DOCKER_HOST"]

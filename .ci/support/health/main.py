@@ -240,7 +240,7 @@ def calling(hosts, service, paths=("/work",)):
 def callers():
     def shown(*command):
         flags = [f"-http-addr={ip(CLIENT)}:8500", f"-token={ROOT}"]
-        return subprocess.run(["lictor", *command[:1], *flags, *command[1:]], capture_output=True, text=True).stdout
+        return subprocess.run(["lictor", *command[:1], *flags, *command[1:]], capture_output=True, text=True, check=False).stdout
 
     def nothing_is_removed(what):
         # A report needs six hangs at one instance, and the client waits a second for each.

@@ -83,6 +83,7 @@ test_size() {
      metadata: {name: "slice\($n)", labels: {"kubernetes.io/service-name": $name, "service.kubernetes.io/headless": ""}},
      endpoints: [range(100) | {addresses: ["10.246.\($n).\(.)"], nodeName: "node1", zone: "zone1",
        targetRef: {kind: "Pod", name: "\($name)-7d9c5b6f4d-\($n)x\(.)"}}]}]}' | kubectl create --namespace shop -f - >/dev/null
+  # shellcheck disable=SC2329 # `await` calls it.
   has_all() { (($(indexes | wc -l) > 20000)); }
   await "10,000 endpoints" has_all
   change_pod
@@ -100,6 +101,7 @@ test_size() {
   start_api_server
   await "it has listed again" updated_since "$count"
   # While only the watch of nodes is down, the lock names the NodePort Service that depends on it.
+  # shellcheck disable=SC2329 # `await` calls it.
   has_same_lock() { lock_state | cmp - lock; }
   await "it has kept its lock, and reports no new problem" has_same_lock
   get 'kv/lictor-sync/k8s-sync' >lock

@@ -47,7 +47,7 @@ stumble() {
   case $((RANDOM % 3)) in
   0) run_step "$@" ;;
   1) (
-    # shellcheck disable=SC2317 # The manual's commands call it.
+    # shellcheck disable=SC2032,SC2033,SC2329 # The manual's commands call it, and it runs the program.
     lictor() { timeout --signal=KILL "$delay" lictor "$@"; }
     run_step "$@"
   ) || true ;;

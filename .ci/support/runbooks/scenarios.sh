@@ -192,7 +192,7 @@ is_accepted() { prints ESTABLISHED connect_as "$1" && ! prints alert connect_as 
 scenario_replace_ca() {
   local late=late${#pids[@]} invitation returned
   invitation=$(lictor secure join-token -node="$late")
-  cp -rT "$server/config" former
+  cp -RT "$server/config" former
   expect "a server's certificate is accepted" is_accepted former
   crash app1
   await "app1 has failed" has_status app1 failed
@@ -308,7 +308,7 @@ scenario_stolen_directory() {
   tolerated='lost-writes failed-writes failed-queries'
   local tokens=("$CONSUL_HTTP_TOKEN" "$(<db.token)") token
   rm -rf secure.stolen ./*/lib/lictor.stolen
-  cp -rT "$server/config" former
+  cp -RT "$server/config" former
   expect "a group is invited" lictor secure join-token -group=stolen
   expect "an auth method is created" lictor acl auth-method create -name=stolen -type=jwt \
     -config="$(jq '{JWTValidationPubKeys: .auto_config.authorization.static.jwt_validation_pub_keys}' former/agent.json)"
