@@ -4,6 +4,7 @@ use crate::{PrivateKey, secp521r1};
 use p256::ecdsa::signature::hazmat::PrehashVerifier as _;
 use ring::digest;
 use rustls::SignatureScheme;
+use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
 use rustls::crypto::{CryptoProvider, KeyProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{AlgorithmIdentifier, InvalidSignature, PrivateKeyDer, SignatureVerificationAlgorithm, alg_id};
 use rustls::sign::SigningKey;
@@ -13,9 +14,10 @@ use webpki::ring as builtin;
 /// The cryptography of every TLS connection.
 pub fn provider() -> CryptoProvider {
     #[expect(deprecated, reason = "ring has no post-quantum key exchange, but aws-lc takes minutes to build")]
-    let mut provider = rustls::crypto::ring::default_provider();
-    provider.kx_groups.push(&secp521r1::Group);
-    CryptoProvider { signature_verification_algorithms: ALGORITHMS, key_provider: &Keys, ..provider }
+    let provider = rustls::crypto::ring::default_provider();
+    // A client uses the first. rustls prefers P-384, which makes a handshake several times as costly.
+    let kx_groups = vec![X25519, SECP256R1, SECP384R1, &secp521r1::Group];
+    CryptoProvider { kx_groups, signature_verification_algorithms: ALGORITHMS, key_provider: &Keys, ..provider }
 }
 
 /// Makes [`provider`] the default of the process, unless there is one. reqwest cannot build a client without a default.
