@@ -90,7 +90,7 @@ fn apply(matches: &ArgMatches, environment: &Environment, format: Format) -> Res
 
     let mut report = Report::new(&plan, &cluster, &declaration.scope, is_on(matches, "values"));
     if !missing.is_empty() {
-        report.warnings.push(format!("applying this would fail, because {missing}"));
+        report.warnings.push(format!("applying this needs another token, because {missing}"));
     }
     if let Some(expected) = flag_value(matches, "expect").filter(|expected| *expected != report.digest) {
         let cause = format!("the digest is {}, not {expected}: the cluster or the files have changed", report.digest);

@@ -65,7 +65,7 @@ impl Team {
 async fn a_reviewed_plan_is_applied_once_and_only_pruning_removes_what_was_added_by_hand() {
     let team = Team::new().await;
     let plan = team.preview("-prune", 2);
-    assert_has(&plan, &["+ key shop/config/pool", "1 byte", "8 changes", "applying this would fail"]);
+    assert_has(&plan, &["+ key shop/config/pool", "1 byte", "8 changes", "applying this needs another token"]);
     assert!(!plan.contains("reviews") && team.preview("-values", 2).contains("reviews"), "{plan}");
     assert_has(&team.shop.run(&team.agent, "", "apply -dry-run", 1), &["Nothing was written", "policy = "]);
     assert_has(&team.apply(&format!("-prune -expect={}", digest(&plan)), 0), &["Applied 8 changes."]);
