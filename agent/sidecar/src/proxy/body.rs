@@ -1,10 +1,11 @@
 //! The body of a request or a response on its way through the proxy.
 
 use super::connections::{Owner, Undelivered};
+use super::forward::reset_reason;
 use super::idle::IdleTimer;
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt as _;
-use http::{HeaderMap, Version};
+use http::HeaderMap;
 use hyper::body::{Body as _, Frame, Incoming, SizeHint};
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -55,15 +56,14 @@ pub(super) type NextFrame = Poll<Option<Result<Frame<Bytes>, BodyError>>>;
 /// A body as it arrives.
 pub(super) struct Source {
     pub(super) incoming: Incoming,
-    pub(super) version: Version,
 }
 
 impl Source {
     fn poll_frame(&mut self, context: &mut Context<'_>) -> NextFrame {
-        Pin::new(&mut self.incoming).poll_frame(context).map(|frame| match frame {
-            // hyper takes any reset with NO_ERROR for the end.
-            None if self.version == Version::HTTP_2 && !self.incoming.is_end_stream() => Some(Err(BodyError::Reset)),
-            frame => frame.map(|frame| Ok(frame?)),
+        Pin::new(&mut self.incoming).poll_frame(context).map_err(|error| match reset_reason(&error) {
+            // hyper would pass this reason on, and some recipients take it for the end of the body.
+            Some(h2::Reason::NO_ERROR) => BodyError::Reset,
+            _ => error.into(),
         })
     }
 }

@@ -178,7 +178,7 @@ pub(super) async fn forward(
 
     let upstream = &mut upstream;
     let forwarding = forwarding.as_deref().unwrap_or(&DEFAULT_POLICY);
-    let body = Source { incoming: body, version: head.version };
+    let body = Source { incoming: body };
     if let Some(version) = forwarding.version {
         headers::convert_request(&mut head, version, router.service());
     }
@@ -373,7 +373,7 @@ async fn attempt(
             if lease.awaited() == Some(UploadWait::Response) {
                 head.extensions.insert(CompleteUpload);
             }
-            let result = match Body::receive(Source { incoming: body, version: head.version }).await {
+            let result = match Body::receive(Source { incoming: body }).await {
                 Ok(body) => Ok(Exchange::respond(lease, sender, timer, Response::from_parts(head, body), upgrade)),
                 Err(source) => {
                     lease.failed(Fault::Broken);
@@ -416,7 +416,7 @@ fn remote_cause(error: &hyper::Error) -> Option<&h2::Error> {
     std::error::Error::source(error)?.downcast_ref::<h2::Error>().filter(|cause| cause.is_remote() && !error.is_user())
 }
 
-fn reset_reason(error: &hyper::Error) -> Option<h2::Reason> {
+pub(super) fn reset_reason(error: &hyper::Error) -> Option<h2::Reason> {
     remote_cause(error).filter(|cause| cause.is_reset())?.reason()
 }
 

@@ -37,7 +37,7 @@ impl NextHop {
 
 pub(crate) struct NextHops {
     matcher: Matcher,
-    /// The entries of `no_proxy`. The matcher knows no ports, and does not apply `*` to addresses.
+    /// The entries of `no_proxy`. The matcher knows no ports.
     exceptions: Vec<String>,
 }
 

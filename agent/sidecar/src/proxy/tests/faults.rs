@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::balancer::Outcome;
+use crate::proxy::forward::reset_reason;
 use lictor_runtime::os::clock;
 
 const SHORT: Duration = Duration::from_millis(100);
@@ -132,7 +133,7 @@ async fn a_reset_without_an_error_does_not_complete_a_body() {
         connection.accept().await;
     });
     let response = async { http2_client(&[address]).await.send_request(grpc_request("ping")).await?.collect().await };
-    assert!(response.await.is_err());
+    assert_eq!(reset_reason(&response.await.unwrap_err()), Some(h2::Reason::INTERNAL_ERROR));
 }
 
 #[tokio::test]
