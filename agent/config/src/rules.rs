@@ -236,7 +236,8 @@ pub(crate) fn check(settings: &Settings<'_>, resolved: &Resolved) -> Result<(), 
     }
 
     for (name, value) in &resolved.http_config.response_headers {
-        let is_valid = http::HeaderName::try_from(name).is_ok() && http::HeaderValue::try_from(value).is_ok();
+        let is_valid =
+            http::HeaderName::try_from(name).is_ok() && http::HeaderValue::from_bytes(value.as_bytes()).is_ok();
         if !is_valid {
             return settings
                 .refuse("http_config.response_headers", format!("{name:?} is not a header that can be sent"));

@@ -243,7 +243,8 @@ impl Handler {
                         all.iter().flat_map(|(name, values)| listed(values).iter().map(move |value| (name, value)))
                     {
                         let name: HeaderName = name.parse().map_err(|error| wrong(Box::new(error)))?;
-                        headers.append(name, plain(value).parse().map_err(|error| wrong(Box::new(error)))?);
+                        let value = plain(value).as_bytes().try_into().map_err(|error| wrong(Box::new(error)))?;
+                        headers.append(name, value);
                     }
                 }
                 ("path" | "method" | "timeout" | "tls_skip_verify" | "header", _) => {

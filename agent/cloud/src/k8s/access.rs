@@ -57,7 +57,9 @@ impl Connection {
     pub(super) fn request(&self, path: &[&str], query: &[(&str, Option<&str>)]) -> Result<Request<Bytes>, Error> {
         let mut request = api::get(&api::url(&self.base, path, query)?, None)?;
         for (name, value) in &self.headers {
-            request.headers_mut().append(*name, HeaderValue::try_from(value).or(Err(ClientError::Invalid))?);
+            request
+                .headers_mut()
+                .append(*name, HeaderValue::from_bytes(value.as_bytes()).or(Err(ClientError::Invalid))?);
         }
         Ok(request)
     }

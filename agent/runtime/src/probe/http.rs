@@ -372,8 +372,8 @@ fn headers(configured: &BTreeMap<String, Vec<String>>) -> Result<HeaderMap, Head
         let key = HeaderName::from_bytes(name.as_bytes())
             .map_err(|error| HeaderError::Invalid(name.clone(), error.into()))?;
         for value in values {
-            let value =
-                HeaderValue::from_str(value).map_err(|error| HeaderError::Invalid(name.clone(), error.into()))?;
+            let value = HeaderValue::from_bytes(value.as_bytes())
+                .map_err(|error| HeaderError::Invalid(name.clone(), error.into()))?;
             headers.append(&key, value);
         }
     }

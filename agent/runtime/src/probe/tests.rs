@@ -87,6 +87,18 @@ async fn http_sends_consuls_headers_and_keeps_the_end_of_the_body() {
 }
 
 #[tokio::test]
+async fn http_sends_a_header_that_is_not_ascii() {
+    with_rustls();
+    let (address, task) = server(vec!["HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n".to_owned()]).await;
+    let mut probe = http(format!("http://{address}/"));
+    if let Probe::Http { headers, .. } = &mut probe {
+        headers.insert("Site".into(), vec!["Zürich".into()]);
+    }
+    assert!(matches!(run(probe).await, Outcome::Answered { code: 200, .. }));
+    assert!(task.await.unwrap()[0].contains("site: zürich\r\n"));
+}
+
+#[tokio::test]
 async fn http_follows_redirects_unless_told_otherwise() {
     with_rustls();
     let hop = || "HTTP/1.1 302 Found\r\nlocation: /next\r\ncontent-length: 0\r\nconnection: close\r\n\r\n".to_owned();

@@ -68,7 +68,7 @@ impl ConsulTransport {
         let request = http::Request::builder()
             .method(call.method.as_str())
             .uri(url.as_str())
-            .header("x-consul-token", &call.token);
+            .header("x-consul-token", call.token.as_bytes());
         // A URL resolves `..`, with which a key could select another endpoint.
         let is_unchanged = percent_decode_str(url.path()).eq(percent_decode_str(&call.path));
         let request = match request.body(call.body.clone()) {

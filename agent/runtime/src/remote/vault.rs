@@ -77,7 +77,7 @@ async fn send(server: &VaultServer, mut url: Url, request: &VaultRequest<'_>) ->
 
     for (name, value) in [("x-vault-token", request.token), ("x-vault-namespace", request.namespace)] {
         if !value.is_empty() {
-            head = head.header(name, value);
+            head = head.header(name, value.as_bytes());
         }
     }
 

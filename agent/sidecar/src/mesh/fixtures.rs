@@ -13,5 +13,10 @@ pub(super) fn head(text: &str) -> request::Parts {
     let mut words = text.split(' ');
     let builder = Request::builder().method(words.next().unwrap()).uri(words.next().unwrap());
     let headers = words.map(|header| header.split_once(':').unwrap());
-    headers.fold(builder, |builder, (name, value)| builder.header(name, value)).body(()).unwrap().into_parts().0
+    headers
+        .fold(builder, |builder, (name, value)| builder.header(name, value.as_bytes()))
+        .body(())
+        .unwrap()
+        .into_parts()
+        .0
 }

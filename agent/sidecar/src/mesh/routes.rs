@@ -174,8 +174,9 @@ impl Destination {
 fn header_changes(modifiers: &HeaderModifiers) -> Result<HeaderChanges, RouteError> {
     let name = |name: &String| HeaderName::try_from(name).ok().ok_or_else(|| RouteError::HeaderName(name.clone()));
     let pairs = |pairs: &BTreeMap<String, String>| {
-        let value =
-            |key: &String, value| HeaderValue::try_from(value).ok().ok_or_else(|| RouteError::HeaderValue(key.clone()));
+        let value = |key: &String, value: &String| {
+            HeaderValue::from_bytes(value.as_bytes()).ok().ok_or_else(|| RouteError::HeaderValue(key.clone()))
+        };
         pairs.iter().map(|(key, text)| Ok((name(key)?, value(key, text)?))).collect::<Result<Vec<_>, RouteError>>()
     };
     Ok(HeaderChanges {
@@ -242,13 +243,13 @@ mod tests {
 
     #[test]
     fn the_first_matching_route_rewrites_the_request() {
-        let headers = json!({"Add": {"a": "2"}, "Set": {"b": "2"}, "Remove": ["C"]});
+        let headers = json!({"Add": {"a": "2"}, "Set": {"b": "Zürich"}, "Remove": ["C"]});
         let destination = json!({"PrefixRewrite": "/v2/", "RequestHeaders": headers, "RetryOn": ["gateway-error"]});
         let table = table(&[json!({"Match": {"HTTP": {"PathPrefix": "/old/"}}, "Destination": destination})]);
         let mut request = head("GET http://api/old/x?y a:1 b:1 c:1");
         let destination = table.route(&mut request).unwrap();
         assert_eq!(request.uri, "http://api/v2/x?y");
-        assert_eq!(request.headers, head("GET / a:1 a:2 b:2").headers);
+        assert_eq!(request.headers, head("GET / a:1 a:2 b:Zürich").headers);
         assert_eq!(destination.targets, [0, 2]);
         let ForwardingPolicy { version, timeout, retries, .. } = &*destination.forwarding;
         assert_eq!((*version, *timeout), (Some(Version::HTTP_2), Some(Duration::from_nanos(7))));

@@ -252,7 +252,7 @@ impl Client {
         let Request { method, path, query, body } = request;
         let mut request = pool.request(method, self.url(&path, &query)).body(body);
         if !token.is_empty() {
-            request = request.header("X-Consul-Token", token);
+            request = request.header("X-Consul-Token", token.as_bytes());
         }
         if let Some((user, password)) = &self.options.user {
             request = request.basic_auth(user, Some(password.reveal()));

@@ -5,7 +5,8 @@ use crate::support::dig;
 use hickory_proto::rr::RecordType;
 use std::fs;
 use std::path::Path;
-use tokio::io::AsyncWriteExt as _;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, UdpSocket};
 
 fn copy(from: &Path, to: &Path) {
@@ -81,6 +82,23 @@ async fn garbage_on_every_port_stops_nobody() {
     }
     assert_eq!(cluster.get(&agent, "/v1/status/leader").await.unwrap().0, 200);
     assert!(dig::resolve(agent.ip, "consul.service.consul", RecordType::A).await.is_some());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_header_outside_ascii_and_a_split_preface_are_valid() {
+    let cluster = Cluster::new();
+    let agent = cluster.agent(1, "dev1", &["-dev", r#"-hcl=http_config { response_headers { Site = "Zürich" } }"#]);
+    cluster.leader(std::slice::from_ref(&agent)).await;
+    let response = cluster.http.get(agent.url("/v1/status/leader")).send().await.unwrap();
+    assert_eq!(response.headers()["site"].as_bytes(), "Zürich".as_bytes());
+
+    let mut stream = TcpStream::connect((agent.ip, 8500)).await.unwrap();
+    stream.write_all(b"PRI * HTTP/2.0\r\n\r\n").await.unwrap();
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    stream.write_all(b"SM\r\n\r\n").await.unwrap();
+    let mut start = [0; 4];
+    stream.read_exact(&mut start).await.unwrap();
+    assert_eq!(start[3], 4, "the first frame has the type SETTINGS");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -112,7 +112,7 @@ async fn serve_https(mut stream: TcpStream, tls: &Tls, permit: ConnectionPermit,
         Ok(None) | Err(_) => return,
     }
     if let Some((stream, session)) = tls.accept_session(stream, limit).await {
-        let builder = if stream.get_ref().1.alpn_protocol() == Some(b"h2") { &ANY_VERSION } else { &HTTP1_ONLY };
+        let builder = if stream.get_ref().1.alpn_protocol() == Some(b"h2") { &HTTP2_ONLY } else { &HTTP1_ONLY };
         tokio::select! {
             () = serve_connection(Box::new(stream) as Box<dyn Stream>, builder, Transport::Tls(permit), dispatcher) => {}
             () = session.ended(tls) => {}
@@ -143,16 +143,20 @@ type ConnectionBuilder = auto::Builder<task::Executor>;
 
 /// For connections that may be of either version.
 static ANY_VERSION: LazyLock<ConnectionBuilder> = LazyLock::new(new_builder);
-/// For connections whose first bytes are not HTTP/2. Detecting the version in hyper would double the read buffer for as
-/// long as the connection lasts.
+/// For connections whose version is known. hyper detects HTTP/2 only if the preface arrives in one piece.
+static HTTP2_ONLY: LazyLock<ConnectionBuilder> = LazyLock::new(|| new_builder().http2_only());
 static HTTP1_ONLY: LazyLock<ConnectionBuilder> = LazyLock::new(|| new_builder().http1_only());
 
 /// Peeks at the first bytes of a connection; `None` when the client sends nothing in time.
 async fn detect_version(stream: &TcpStream) -> Option<&'static ConnectionBuilder> {
     let mut prefix = [0; 4];
     let length = tokio::time::timeout(HEAD_TIMEOUT, stream.peek(&mut prefix)).await.ok()?.ok()?;
-    // The start of the HTTP/2 preface (RFC 9113 §3.4). Fewer bytes may still become that.
-    Some(if length < prefix.len() || prefix == *b"PRI " { &ANY_VERSION } else { &HTTP1_ONLY })
+    Some(match &prefix[..length] {
+        // The start of the HTTP/2 preface (RFC 9113 §3.4). Fewer bytes may still become that.
+        b"PRI " => &HTTP2_ONLY,
+        [_, _, _, _] => &HTTP1_ONLY,
+        _ => &ANY_VERSION,
+    })
 }
 
 fn new_builder() -> ConnectionBuilder {
@@ -552,8 +556,8 @@ fn respond(reply: Reply, gzip: bool) -> HttpResponse {
         // A value that HTTP cannot carry is left out.
         let value = match value {
             std::borrow::Cow::Borrowed(value) if is_plain(value) => Ok(HeaderValue::from_static(value)),
-            std::borrow::Cow::Borrowed(value) => HeaderValue::from_str(value),
-            std::borrow::Cow::Owned(value) => HeaderValue::try_from(value),
+            std::borrow::Cow::Borrowed(value) => HeaderValue::from_bytes(value.as_bytes()),
+            std::borrow::Cow::Owned(value) => HeaderValue::try_from(value.into_bytes()),
         };
         if let (Ok(name), Ok(value)) = (name, value) {
             response.headers_mut().append(name, value);
