@@ -5,7 +5,7 @@ use crate::{Error, system};
 use bytes::Bytes;
 use http::{Request, Response};
 use reqsign_core::crypto::CryptoProvider;
-use reqsign_core::{CommandExecute, CommandOutput, Context, FileRead, HttpSend, OsEnv};
+use reqsign_core::{CommandExecute, CommandOutput, Context, FileRead, HttpSend, OsEnv, Sleep};
 use ring::signature::{RSA_PKCS1_SHA256, RsaKeyPair};
 use ring::{digest, hmac};
 use rustls::pki_types::PrivateKeyDer;
@@ -35,7 +35,8 @@ pub(crate) struct Lookup {
 impl Lookup {
     pub(crate) fn new(client: &Client) -> Self {
         let io = Arc::new(Io { client: client.clone(), first_failure: OnceLock::new() });
-        let context = Context::new().with_env(OsEnv).with_crypto(Ring).with_file_read(Arc::clone(&io));
+        let context =
+            Context::new().with_env(OsEnv).with_crypto(Ring).with_sleep(Timer).with_file_read(Arc::clone(&io));
         Self { context: context.with_http_send(Arc::clone(&io)).with_command_execute(Arc::clone(&io)), io }
     }
 
@@ -110,6 +111,16 @@ impl CommandExecute for Io {
         let stdout = system::output(Command::new(program).args(args)).await;
         let stdout = stdout.map_err(|error| self.fail(error.to_string()))?;
         Ok(CommandOutput { status: 0, stdout, stderr: Vec::new() })
+    }
+}
+
+#[derive(Debug)]
+struct Timer;
+
+impl Sleep for Timer {
+    async fn sleep(&self, duration: Duration) -> reqsign_core::Result<()> {
+        tokio::time::sleep(duration).await;
+        Ok(())
     }
 }
 
