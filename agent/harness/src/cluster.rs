@@ -24,15 +24,20 @@ pub type Result<T> = std::result::Result<T, Error>;
 /// Maximum time for anything that should happen by itself.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 
+/// `<target>/<profile>` of the running example or test. Cargo does not fix the depth of a test in it.
+pub(crate) fn profile_directory() -> Result<PathBuf> {
+    let own = std::env::current_exe()?;
+    let directory = own.ancestors().find(|directory| directory.join("examples").is_dir());
+    Ok(directory.ok_or("this program is in no directory that cargo made")?.to_owned())
+}
+
 /// The path of the program: the one in `LICTOR`, or the one that cargo built next to the running example or test. If
 /// there is none, cargo builds it. An existing program is used as it is, so rebuild it after a change.
 pub fn lictor() -> Result<PathBuf> {
     if let Some(named) = std::env::var_os("LICTOR") {
         return Ok(named.into());
     }
-    // <target>/<profile>/{examples,deps}/<this program>
-    let own = std::env::current_exe()?;
-    let built = own.ancestors().nth(2).ok_or("this program is in no directory that cargo made")?;
+    let built = profile_directory()?;
     let program = built.join("lictor");
     if !program.exists() {
         let profile = match built.file_name().and_then(|name| name.to_str()) {

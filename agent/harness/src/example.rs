@@ -1,14 +1,12 @@
 //! For tests that run an example as a program. A failure is a panic.
 
-use crate::cluster::{Agent, TIMEOUT, lictor};
+use crate::cluster::{Agent, TIMEOUT, lictor, profile_directory};
 use std::process::Stdio;
 use tokio::process::Command;
 
 /// The example of this name, ready to run with this agent, or with its own cluster.
 pub fn example(name: &str, agent: Option<&Agent>, args: &[&str]) -> Command {
-    // <target>/<profile>/deps/<this test>
-    let test = std::env::current_exe().expect("a test has a path");
-    let program = test.ancestors().nth(2).expect("cargo has built the test").join("examples").join(name);
+    let program = profile_directory().expect("cargo has built the test").join("examples").join(name);
     assert!(program.exists(), "{} is not built: `cargo build --workspace --examples`", program.display());
     let mut command = Command::new(program);
     command.args(args).env("LICTOR", lictor().expect("lictor is built")).env_remove("CONSUL_HTTP_ADDR");
