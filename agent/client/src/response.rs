@@ -25,12 +25,12 @@ impl Response {
 
     /// An invalid header is left out.
     pub fn with_header(mut self, name: &str, value: &str) -> Self {
-        self.headers.extend(name.parse::<http::HeaderName>().ok().zip(value.parse().ok()));
+        self.headers.extend(name.parse::<http::HeaderName>().ok().zip(value.as_bytes().try_into().ok()));
         self
     }
 
     pub fn header(&self, name: &str) -> Option<&str> {
-        self.headers.get(name)?.to_str().ok()
+        str::from_utf8(self.headers.get(name)?.as_bytes()).ok()
     }
 
     pub fn index(&self) -> Option<u64> {
@@ -68,5 +68,18 @@ impl From<Response> for ClientError {
         let body = String::from_utf8_lossy(&response.body).trim_end().to_owned();
         let missing_rule = response.header("x-lictor-missing-rule").map(str::to_owned);
         Self::Status { status: response.status, body, missing_rule }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_rule_may_name_any_text() {
+        let rule = r#"key "Zürich" { policy = "read" }"#;
+        let error =
+            ClientError::from(Response::new(403, HeaderMap::new(), "").with_header("x-lictor-missing-rule", rule));
+        assert!(matches!(error, ClientError::Status { missing_rule: Some(found), .. } if found == rule));
     }
 }
