@@ -575,6 +575,8 @@ fn mistakes_are_answered_in_consuls_words() {
         ("GET /v1/kv/a%01", "400 "),
         ("GET /v1/kv/a%C2%A0b", "400 "),
         ("GET /v1/kv/é%CC%81", "404 "),
+        ("GET /v1/kv/हिन्दी❤%EF%B8%8F", "404 "),
+        ("GET /v1/kv/a%E2%80%AE", "400 "),
         ("GET /v1/kv/%zz", "400 invalid URL escape or encoding in \"/v1/kv/%zz\""),
         ("GET /v1/kv/%FF", "400 invalid URL escape or encoding in \"/v1/kv/%FF\""),
         ("PUT /v1/agent/leave", "403 Endpoint is blocked by agent configuration"),

@@ -10,6 +10,7 @@ use lictor_config::facts::Facts;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
+use unicode_properties::{GeneralCategoryGroup, UnicodeGeneralCategory as _};
 
 /// Parameters, and headers that were turned into parameters, that may only name the default.
 const ENTERPRISE_SCOPES: [(&str, &str, &str); 4] = [
@@ -214,10 +215,7 @@ fn decode(path: &str) -> Option<Cow<'_, str>> {
 fn printable(path: &str) -> bool {
     path.chars().all(|c| match c {
         ' '..='~' => true,
-        c if c.is_ascii() => false,
-        // Rust's own table decides the rest. It escapes a mark only at the beginning of a text, so another character is
-        // put before it.
-        c => !String::from_iter(['x', c]).escape_debug().any(|shown| shown == '\\'),
+        c => !matches!(c.general_category_group(), GeneralCategoryGroup::Separator | GeneralCategoryGroup::Other),
     })
 }
 
