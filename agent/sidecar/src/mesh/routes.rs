@@ -174,16 +174,20 @@ impl Destination {
 fn header_changes(modifiers: &HeaderModifiers) -> Result<HeaderChanges, RouteError> {
     let name = |name: &String| HeaderName::try_from(name).ok().ok_or_else(|| RouteError::HeaderName(name.clone()));
     let pairs = |pairs: &BTreeMap<String, String>| {
-        let value = |key: &String, value: &String| {
-            HeaderValue::from_bytes(value.as_bytes()).ok().ok_or_else(|| RouteError::HeaderValue(key.clone()))
-        };
-        pairs.iter().map(|(key, text)| Ok((name(key)?, value(key, text)?))).collect::<Result<Vec<_>, RouteError>>()
+        pairs
+            .iter()
+            .map(|(key, text)| Ok((name(key)?, header_value(key, text)?)))
+            .collect::<Result<Vec<_>, RouteError>>()
     };
     Ok(HeaderChanges {
         remove: modifiers.remove.iter().map(name).collect::<Result<_, _>>()?,
         add: pairs(&modifiers.add)?,
         set: pairs(&modifiers.set)?,
     })
+}
+
+fn header_value(name: &str, text: &str) -> Result<HeaderValue, RouteError> {
+    HeaderValue::from_bytes(text.as_bytes()).ok().ok_or_else(|| RouteError::HeaderValue(name.to_owned()))
 }
 
 /// `None` if the route says nothing about retries.

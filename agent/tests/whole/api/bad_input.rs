@@ -94,6 +94,7 @@ async fn a_header_outside_ascii_and_a_split_preface_are_valid() {
 
     let mut stream = TcpStream::connect((agent.ip, 8500)).await.unwrap();
     stream.write_all(b"PRI * HTTP/2.0\r\n\r\n").await.unwrap();
+    // The agent must read the first part alone.
     tokio::time::sleep(Duration::from_millis(100)).await;
     stream.write_all(b"SM\r\n\r\n").await.unwrap();
     let mut start = [0; 4];
