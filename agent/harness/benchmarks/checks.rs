@@ -115,7 +115,7 @@ fn bare_handshake(cluster: &Cluster, roots: &Arc<RootCertStore>) -> Result<Durat
     let key = PrivateKeyDer::from_pem_file(cluster.dir.join(KEY))?;
     let clients =
         WebPkiClientVerifier::builder_with_provider(Arc::clone(roots), lictor_pki::provider().into()).build()?;
-    let builder = ServerConfig::builder_with_provider(lictor_pki::provider().into());
+    let builder = ServerConfig::builder_with_provider(lictor_pki::peer_provider().into());
     let server = builder.with_safe_default_protocol_versions()?.with_client_cert_verifier(clients);
     let server = Arc::new(server.with_single_cert(chain.clone(), key.clone_key())?);
     let mut client = client_builder(roots)?.with_client_auth_cert(chain, key)?;

@@ -23,7 +23,7 @@ mod verifier;
 pub use error::{describe, explain, tls_error};
 pub use issuer::{IssueError, Issuer, subject_key_id};
 pub use key::{KeyError, PrivateKey, key_kind};
-pub use provider::{install_provider, provider};
+pub use provider::{install_provider, peer_provider, provider};
 pub use rustls::pki_types::UnixTime;
 pub use trust::{TrustStore, Usage, verify_name};
 pub use verifier::{ClientTrust, ServerTrust};

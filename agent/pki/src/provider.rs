@@ -15,9 +15,15 @@ use webpki::ring as builtin;
 pub fn provider() -> CryptoProvider {
     #[expect(deprecated, reason = "ring has no post-quantum key exchange, but aws-lc takes minutes to build")]
     let provider = rustls::crypto::ring::default_provider();
-    // A client uses the first. rustls prefers P-384, which makes a handshake several times as costly.
+    // A client begins with the first. P-384 would make each HTTPS check several times as costly.
     let kx_groups = vec![X25519, SECP256R1, SECP384R1, &secp521r1::Group];
     CryptoProvider { kx_groups, signature_verification_algorithms: ALGORITHMS, key_provider: &Keys, ..provider }
+}
+
+/// [`provider`] for connections to agents and mesh proxies. A server of rustls chooses the slow P-384 whenever the client
+/// has it, which a fleet that returns from an outage cannot afford.
+pub fn peer_provider() -> CryptoProvider {
+    CryptoProvider { kx_groups: vec![X25519, SECP256R1], ..provider() }
 }
 
 /// Makes [`provider`] the default of the process, unless there is one. reqwest cannot build a client without a default.

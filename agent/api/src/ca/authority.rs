@@ -440,7 +440,7 @@ mod tests {
             .expect("the key belongs to the certificate");
         let (chain, key) = service("api");
         // A service certificate names no host: clients verify its URI instead.
-        let client = ClientConfig::builder_with_details(Arc::clone(&provider), at_now)
+        let client = ClientConfig::builder_with_details(lictor_pki::peer_provider().into(), at_now)
             .with_safe_default_protocol_versions()
             .expect("TLS 1.3")
             .dangerous()

@@ -373,7 +373,7 @@ async fn health_server<S: AsyncRead + AsyncWrite + Unpin>(stream: S) {
 fn self_signed(protocol: &str) -> tokio_rustls::TlsAcceptor {
     let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let key = rustls::pki_types::PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
-    let provider = Arc::new(lictor_pki::provider());
+    let provider = Arc::new(lictor_pki::peer_provider());
     let config = rustls::ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
     let mut config = config.with_no_client_auth().with_single_cert(vec![own.cert.der().clone()], key).unwrap();
     config.alpn_protocols = vec![protocol.into()];

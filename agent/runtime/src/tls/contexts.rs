@@ -256,7 +256,7 @@ impl TlsMaterial {
             return Ok(None);
         }
 
-        let provider = Arc::new(provider(port_config));
+        let provider = restricted(lictor_pki::peer_provider(), port_config);
         let client = |verified| {
             let verifier = Arc::new(match (verified, verify_name) {
                 (true, true) => ServerTrust::Named(TrustStore::new(&self.server_authorities())),
@@ -313,7 +313,7 @@ fn server(
     own: &OwnCertificate,
     clients: Option<ClientVerifier>,
 ) -> Result<ServerConfig, TlsError> {
-    let builder = ServerConfig::builder_with_provider(Arc::new(provider(port_config)))
+    let builder = ServerConfig::builder_with_provider(restricted(lictor_pki::provider(), port_config))
         .with_protocol_versions(&versions(port_config));
     let builder = builder.map_err(unusable(port_config))?;
     let builder = match clients {
@@ -328,12 +328,11 @@ fn versions(port_config: &ListenerTls) -> Vec<&'static SupportedProtocolVersion>
 }
 
 /// The cipher suites that are allowed. Those of TLS 1.3 always are.
-fn provider(port_config: &ListenerTls) -> CryptoProvider {
-    let mut provider = lictor_pki::provider();
+fn restricted(mut provider: CryptoProvider, port_config: &ListenerTls) -> Arc<CryptoProvider> {
     let is_allowed =
         |suite: CipherSuite| suite.as_str().is_some_and(|name| port_config.ciphers.iter().any(|cipher| cipher == name));
     if !port_config.ciphers.is_empty() {
         provider.cipher_suites.retain(|suite| suite.tls13().is_some() || is_allowed(suite.suite()));
     }
-    provider
+    Arc::new(provider)
 }

@@ -5,6 +5,7 @@ use arc_swap::ArcSwapOption;
 use lictor_pki::{ClientTrust, KeyError, PrivateKey, ServerTrust, TrustStore, certificates};
 use percent_encoding::percent_decode_str;
 use rustls::client::Resumption;
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::SingleCertAndKey;
@@ -73,8 +74,7 @@ impl Parameters {
     }
 
     /// Without any suite, rustls refuses to build a configuration.
-    fn provider(&self) -> (Arc<rustls::crypto::CryptoProvider>, Vec<&'static SupportedProtocolVersion>) {
-        let mut provider = lictor_pki::provider();
+    fn restrict(&self, mut provider: CryptoProvider) -> (Arc<CryptoProvider>, Vec<&'static SupportedProtocolVersion>) {
         provider.cipher_suites.retain(|suite| self.allows(*suite));
         let has_suite = |version: &&SupportedProtocolVersion| {
             provider.cipher_suites.iter().any(|suite| suite.version() == *version)
@@ -123,7 +123,7 @@ impl Credentials {
         let leaf = PrivateKey::from_pem(&material.key)?.certified(certificates(material.chain.as_bytes()))?;
         let leaf = Arc::new(SingleCertAndKey::from(leaf));
 
-        let (provider, versions) = material.outgoing.provider();
+        let (provider, versions) = material.outgoing.restrict(lictor_pki::peer_provider());
         let client =
             ClientConfig::builder_with_provider(provider).with_protocol_versions(&versions).ok().map(|builder| {
                 let verifier = Arc::new(ServerTrust::AnyName(store.clone()));
@@ -133,7 +133,7 @@ impl Credentials {
                 TlsConnector::from(Arc::new(config))
             });
 
-        let (provider, versions) = material.incoming.provider();
+        let (provider, versions) = material.incoming.restrict(lictor_pki::provider());
         let servers =
             ServerConfig::builder_with_provider(provider).with_protocol_versions(&versions).ok().map(|builder| {
                 let builder = builder.with_client_cert_verifier(Arc::new(ClientTrust { store, optional: false }));
@@ -218,8 +218,8 @@ mod tests {
     fn parameters_restrict_versions_and_suites() {
         let suites = |min: &str, max: &str, names: &[&str]| {
             let cipher_suites = names.iter().map(|name| (*name).to_owned()).collect();
-            let (provider, versions) =
-                Parameters { min_version: min.into(), max_version: max.into(), cipher_suites }.provider();
+            let (provider, versions) = Parameters { min_version: min.into(), max_version: max.into(), cipher_suites }
+                .restrict(lictor_pki::provider());
             (provider.cipher_suites.len(), versions.len())
         };
         assert_eq!(suites("TLS_AUTO", "", &[]), (9, 2));
