@@ -26,6 +26,7 @@ pub fn channel(agent: Agent, service: String) -> Channel {
 }
 
 /// Runs until the channel is dropped. While lookups fail, the channel keeps its instances.
+#[expect(clippy::result_large_err, reason = "it returns once")]
 async fn watch(agent: Agent, service: String, updates: Sender<Update>) -> Result<(), SendError<Update>> {
     let mut known = HashSet::<String>::new();
     let mut index = 0;
