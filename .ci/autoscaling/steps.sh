@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
-# steps.sh SIZE: the steps of .ci/autoscaling, in the namespaces of engine.sh.
+# steps.sh SIZE: the steps of .ci/autoscaling/run, in the namespaces of engine.sh.
 # shellcheck disable=SC2029 # The commands for ssh are meant to be expanded here.
 set -euo pipefail
-# shellcheck source=.ci/support/lib/isolated.sh
+# shellcheck source=.ci/lib/isolated.sh
 . "$(dirname "$0")/../lib/isolated.sh"
-# shellcheck source=.ci/support/lib/machines.sh
+# shellcheck source=.ci/lib/machines.sh
 . "$(dirname "$0")/../lib/machines.sh"
-# shellcheck source=.ci/support/runbooks/blocks.sh
+# shellcheck source=.ci/runbooks/blocks.sh
 . "$(dirname "$0")/../runbooks/blocks.sh"
-[[ -n ${TEST_CGROUP-} ]] || fail "run .ci/autoscaling instead"
+[[ -n ${TEST_CGROUP-} ]] || fail "run .ci/autoscaling/run instead"
 size=$1
 work=$PWD
 provisioners=$tools/provisioners

@@ -1,4 +1,4 @@
-"""The agents of .ci/bridge, and the programs that use them throughout the move."""
+"""The agents of .ci/bridge/run, and the programs that use them throughout the move."""
 
 import base64
 import http.client

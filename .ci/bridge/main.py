@@ -1,4 +1,4 @@
-"""The steps of .ci/bridge. Times are printed, and only generous limits are asserted."""
+"""The steps of .ci/bridge/run. Times are printed, and only generous limits are asserted."""
 
 import base64
 import json

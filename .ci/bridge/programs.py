@@ -1,4 +1,4 @@
-"""Real programs and many watchers, for .ci/bridge."""
+"""Real programs and many watchers, for .ci/bridge/run."""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-"""Fills moto for .ci/clouds, and stands in for what moto lacks: AWS's metadata services, and Google Cloud.
+"""Fills moto for .ci/clouds/run, and stands in for what moto lacks: AWS's metadata services, and Google Cloud.
 
 usage: stand_ins.py MOTO_URL PORT SERVER_IP
 

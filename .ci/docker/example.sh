@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# The step `example` of .ci/docker: runs the commands of the manual's Compose application.
+# The step `example` of .ci/docker/run: runs the commands of the manual's Compose application.
 set -euo pipefail
-# shellcheck source=.ci/support/lib/isolated.sh
+# shellcheck source=.ci/lib/isolated.sh
 . "$(dirname "$0")/../lib/isolated.sh"
-ln -s "$(dirname "$0")/../../../examples" examples
+ln -s "$(dirname "$0")/../../examples" examples
 mkdir -p ~/.docker/cli-plugins
 ln -s "$(command -v docker-compose)" ~/.docker/cli-plugins/docker-compose
 dockerd --host "$DOCKER_HOST" >engine.log 2>&1 &

@@ -1,4 +1,4 @@
-"""For the tests behind `.ci/docker`: a production cluster, and a sync that uses its client agent over HTTPS."""
+"""For the tests behind `.ci/docker/run`: a production cluster, and a sync that uses its client agent over HTTPS."""
 
 import json
 import subprocess

@@ -1,4 +1,4 @@
-"""The step `idle` of `.ci/docker`: tests the cost of a sync with 500 idle containers, which are copies of a recorded one."""
+"""The step `idle` of `.ci/docker/run`: tests the cost of a sync with 500 idle containers, which are copies of a recorded one."""
 
 import http.server
 import json
@@ -16,7 +16,7 @@ COUNT = 500
 SECONDS = 60
 # Docker's default.
 HEALTHCHECK_SECONDS = 30
-RECORDINGS = Path(__file__).parents[3] / "agent/tests/malformed/corpus/docker_response/good"
+RECORDINGS = Path(__file__).parents[2] / "agent/tests/malformed/corpus/docker_response/good"
 IDS = [f"{number:064x}" for number in range(COUNT)]
 # As many bytes as Compose's own labels have.
 LABELS = {"SERVICE_NAME": "web"} | {f"com.docker.compose.label-{number}": "x" * 32 for number in range(10)}

@@ -1,4 +1,4 @@
-"""The steps `docker` and `podman` of `.ci/docker`. A time limit begins when the engine's command has returned."""
+"""The steps `docker` and `podman` of `.ci/docker/run`. A time limit begins when the engine's command has returned."""
 
 import contextlib
 import json

@@ -1,4 +1,4 @@
-"""The test behind `.ci/health`. Each agent has its own address and its own group, by which the firewall tells its packets."""
+"""The test behind `.ci/health/run`. Each agent has its own address and its own group, by which the firewall tells its packets."""
 
 import contextlib
 import glob

@@ -8,7 +8,7 @@ has_instances() { [[ $(get "health/service/$1?passing" | jq length) == "$2" ]]; 
 has_pods() { [[ $(kubectl get pods --selector="app=$1" -o name | wc -l) == "$2" ]]; }
 are_registered() { has_instances web 3 && has_instances classic 1 && has_instances orders 1; }
 has_no_invited_nodes() { get catalog/nodes | jq -en 'input | all(.Node | test("^(web|caller)-") | not)'; }
-apply() { kubectl apply -f "$here/support/kubernetes/applications.yaml" --selector="app=$1"; }
+apply() { kubectl apply -f "$ci/kubernetes/applications.yaml" --selector="app=$1"; }
 
 create_token() {
   kubectl create secret generic "$1-token" \

@@ -13,7 +13,7 @@ readiness_after() {
 test_kept_readiness() {
   # The volumes are for the servers that run.
   local no_volumes=--set=server.storageClass=none values
-  local upgrade=(upgrade lictor "$here/../dist/chart" "$no_volumes")
+  local upgrade=(upgrade lictor "$ci/../dist/chart" "$no_volumes")
   readiness_after 'ready?quorum' install lictor "$1" --create-namespace $no_volumes
   for values in --reuse-values --reset-values; do
     readiness_after 'ready?quorum' "${upgrade[@]}" $values
@@ -31,16 +31,16 @@ test_kept_readiness() {
 }
 
 test_chart_upgrades() {
-  git -C "$here/.." archive --prefix=released-chart/ "$released_commit:dist/chart" | tar -xm
+  git -C "$ci/.." archive --prefix=released-chart/ "$released_commit:dist/chart" | tar -xm
   test_kept_readiness ./released-chart
-  test_kept_readiness "$here/../dist/chart"
-  expect "a template needs a quorum" prints 'ready\?quorum"' helm template "$here/../dist/chart"
-  expect "unless the value is set" prints 'agent/ready"' helm template "$here/../dist/chart" --set server.readyWithoutQuorum=true
+  test_kept_readiness "$ci/../dist/chart"
+  expect "a template needs a quorum" prints 'ready\?quorum"' helm template "$ci/../dist/chart"
+  expect "unless the value is set" prints 'agent/ready"' helm template "$ci/../dist/chart" --set server.readyWithoutQuorum=true
 }
 
 # ports SERVICE HELM_ARGUMENT...
 ports() {
-  helm template lictor "$here/../dist/chart" "${@:2}" | kubectl create --dry-run=client -o json -f - |
+  helm template lictor "$ci/../dist/chart" "${@:2}" | kubectl create --dry-run=client -o json -f - |
     jq -rs --arg name "$1" '[.[] | select(.kind == "Service" and .metadata.name == $name) | .spec.ports[].port] | join(" ")'
 }
 
@@ -50,9 +50,9 @@ test_services() {
   for value in type=LoadBalancer type=NodePort 'externalIPs={10.0.0.1}' serverPort=false; do
     expect "api.$value does not publish it" prints '^8501 8503$' ports lictor --set "api.$value"
   done
-  expect "Helm warns of that" prints 'WARNING.*api.serverPort' helm install lictor "$here/../dist/chart" --dry-run=client --set api.type=NodePort
+  expect "Helm warns of that" prints 'WARNING.*api.serverPort' helm install lictor "$ci/../dist/chart" --dry-run=client --set api.type=NodePort
   expect "unless the value is set" prints 8300 ports lictor --set api.type=NodePort,api.serverPort=true,api.nodePorts.server=30300
   expect "the shared port is closed" prints '^$' ports lictor-shared
-  expect "the policy admits it when it is open" prints 'port: 8511' helm template "$here/../dist/chart" \
+  expect "the policy admits it when it is open" prints 'port: 8511' helm template "$ci/../dist/chart" \
     --show-only templates/network-policy.yaml --set 'networkPolicy.enabled=true,sharedPort.networks={10.0.0.0/8}'
 }

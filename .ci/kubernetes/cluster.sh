@@ -24,7 +24,7 @@ derive_image() {
 # build_images BINARY [RELEASED]
 build_images() {
   local version
-  version=$(sed -n 's/^appVersion: //p' "$here/../dist/chart/Chart.yaml")
+  version=$(sed -n 's/^appVersion: //p' "$ci/../dist/chart/Chart.yaml")
   archive_image "$1" "registry.example.com/lictor:$version"
   [[ -z ${2-} ]] || derive_image lictor:released "$LICTOR_IMAGE" "$2" /usr/bin/lictor
   derive_image pause:1.0 scratch /bin/busybox /bin/busybox '["/bin/busybox", "sleep", "1d"]'
@@ -59,7 +59,7 @@ has_own_namespace() { [[ $(readlink "/proc/$1/ns/$2") != "$(readlink "/proc/$$/n
 prepare_nodes() {
   mkdir -p nodes/bin
   # Their user may not be able to read the originals.
-  cp "$tools"/nodes/bin/{kubelet,kube-proxy} "$tools"/nodes/lib/cni/{ptp,host-local,loopback} "$here/support/kubernetes/node.sh" nodes/bin
+  cp "$tools"/nodes/bin/{kubelet,kube-proxy} "$tools"/nodes/lib/cni/{ptp,host-local,loopback} "$ci/kubernetes/node.sh" nodes/bin
   cp ca.pem kubeconfig "$tools"/containers/*.tar nodes
   chown -R $node_root nodes
   unshare --user sleep infinity &

@@ -20,7 +20,7 @@ build_image() {
   buildah config --env PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin "$base"
   buildah commit --quiet --rm "$base" localhost/debian
   cp "$1"/lictor_*_"$architecture".deb "$1/entrypoint" "$context"
-  BASE=localhost/debian BUILDAH_ISOLATION=chroot "$here/../dist/image" "$LICTOR_IMAGE" "$context" >"$tools/containers/build.log" 2>&1 ||
+  BASE=localhost/debian BUILDAH_ISOLATION=chroot "$ci/../dist/image" "$LICTOR_IMAGE" "$context" >"$tools/containers/build.log" 2>&1 ||
     fail "the image is not built: $(tail "$tools/containers/build.log")"
 }
 
@@ -28,8 +28,8 @@ build_image() {
 archive_image() (
   package=$(mktemp -d)
   trap 'rm -r "$package"' EXIT
-  COMPRESSION=none "$here/../dist/deb" "$1" "$(dirname "$1")/lictor-manual" "$package"
-  cp "$here/../dist/entrypoint" "$package"
+  COMPRESSION=none "$ci/../dist/deb" "$1" "$(dirname "$1")/lictor-manual" "$package"
+  cp "$ci/../dist/entrypoint" "$package"
   build_image "$package"
   buildah push --quiet "$LICTOR_IMAGE" "docker-archive:$tools/containers/lictor.tar:${2:-lictor:latest}"
 )

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Shared by the scripts that test against other programs: installs those, and runs the test without access to any network.
 
-tools=$(realpath -m "${LICTOR_TOOLS:-$(dirname "$0")/../target/tools}")
+tools=$(realpath -m "${LICTOR_TOOLS:-$(dirname "${BASH_SOURCE[0]}")/../../target/tools}")
 
 # conda NAME PACKAGE...: installs packages of conda-forge in $tools/NAME, once.
 conda() {
@@ -91,7 +91,7 @@ debian() {
 # block PAGE HEADING [NUMBER]: prints that fenced block below a heading of the manual, by default the first.
 block() {
   awk -v heading="$2" -v number="${3:-1}" '/^#+ / && substr($0, index($0, " ") + 1) == heading { found = 1 }
-    found && /^```/ { fences++; next } fences == 2 * number - 1' "$(dirname "${BASH_SOURCE[0]}")/../../../docs/$1" | grep .
+    found && /^```/ { fences++; next } fences == 2 * number - 1' "$(dirname "${BASH_SOURCE[0]}")/../../docs/$1" | grep .
 }
 
 # expect WHAT COMMAND...: runs a command once, and fails if it does.

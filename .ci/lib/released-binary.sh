@@ -2,7 +2,7 @@
 # Prints the path of an earlier release's program, which it builds from the commit once.
 # Usage: released-binary.sh [COMMIT], by default the latest release.
 set -euo pipefail
-cd "$(dirname "$0")/../../.."
+cd "$(dirname "$0")/../.."
 name=${1:-$(tail -n 1 agent/tests/released/commits)}
 commit=$(git rev-parse --verify --quiet "$name^{commit}") || { echo "this clone has no commit $name: fetch it" >&2; exit 2; }
 directory=$(realpath -m "${CARGO_TARGET_DIR:-target}")/released/$commit

@@ -7,5 +7,5 @@ step_block() {
     /^#+ / { heading = tolower($0); sub(/^#+ /, "", heading); gsub(/[^a-z ]/, "", heading); gsub(/ /, "-", heading); step = 0 }
     /^[0-9]+\. / { step = $1 + 0 }
     /^   ```/ { inside = heading == anchor && step == number && $0 == fence; next }
-    inside { print substr($0, 4) }' "$(dirname "${BASH_SOURCE[0]}")/../../../docs/${1%#*}"
+    inside { print substr($0, 4) }' "$(dirname "${BASH_SOURCE[0]}")/../../docs/${1%#*}"
 }

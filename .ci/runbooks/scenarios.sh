@@ -1,4 +1,4 @@
-# shellcheck shell=bash disable=SC2154,SC2029,SC2034 # The manual's commands and .ci/runbooks read the variables.
+# shellcheck shell=bash disable=SC2154,SC2029,SC2034 # The manual's commands and .ci/runbooks/run read the variables.
 # Each function `scenario_*` causes a situation, follows its runbook, and checks the effect. It starts with a random server in `server`,
 # and leaves three servers and all client agents running.
 
@@ -483,7 +483,7 @@ scenario_damaged_disk() {
 
 scenario_prometheus() {
   local prometheus
-  cp "$here/../dist/monitoring/alerts.yml" .
+  cp "$ci/../dist/monitoring/alerts.yml" .
   echo 'global: {scrape_interval: 2s}' >>secure/operator/prometheus.yml
   step monitoring.md#scrape-with-prometheus 1 2
   prometheus=$!

@@ -1,4 +1,4 @@
-"""Runs the parts of .ci/transparent, which has made the namespaces."""
+"""Runs the parts of .ci/transparent/run, which has made the namespaces."""
 
 import os
 import sys
@@ -12,7 +12,7 @@ ACCEPTANCE = [machine.test, acceptance.test]
 PARTS = {"acceptance": ACCEPTANCE, "scale": [scale.measure], "all": [*ACCEPTANCE, scale.measure]}
 
 if not os.environ.get("ISOLATED") or sys.argv[-1] not in PARTS:
-    sys.exit("usage: .ci/transparent BINARY [acceptance | scale]")
+    sys.exit("usage: .ci/transparent/run BINARY [acceptance | scale]")
 cluster = Cluster()
 try:
     for part in PARTS[sys.argv[-1]]:

@@ -39,4 +39,4 @@ jobs:
           python-version-file: .python-version
       - uses: dtolnay/rust-toolchain@stable
       - run: cargo build --profile quick --locked --package lictor-agent
-      - run: python .ci/support/lib/dev_agent.py target/quick/lictor
+      - run: python .ci/lib/dev_agent.py target/quick/lictor

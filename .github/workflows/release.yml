@@ -84,7 +84,7 @@ jobs:
         with:
           persist-credentials: false
       - run: cargo build --release --locked --package lictor-agent --config profile.release.strip=true
-      - run: python3 .ci/support/lib/dev_agent.py target/release/lictor
+      - run: python3 .ci/lib/dev_agent.py target/release/lictor
       - uses: actions/upload-artifact@v4
         with:
           name: macos

@@ -86,7 +86,7 @@ jobs:
             binary: true
             packages: prometheus
             # The upgrade from the latest release, and the rollback to it.
-            prepare: ln -s "$(.ci/support/lib/released-binary.sh)" released-lictor
+            prepare: ln -s "$(.ci/lib/released-binary.sh)" released-lictor
             arguments: $RANDOM released-lictor
           - script: arm64
             packages: gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static

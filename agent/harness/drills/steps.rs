@@ -319,7 +319,7 @@ impl Site<'_> {
         Ok(())
     }
 
-    /// Replaces the CA by hand, which works with every release. `.ci/runbooks` uses `secure renew -new-ca`.
+    /// Replaces the CA by hand, which works with every release. `.ci/runbooks/run` uses `secure renew -new-ca`.
     async fn replace_ca(&self) -> Result<()> {
         let [ca, key] = ["consul-agent-ca.pem", "consul-agent-ca-key.pem"];
         let here = &self.operator.cluster.dir;

@@ -1,4 +1,4 @@
-//! `sync docker` against a stand-in for the engine, in a production cluster. `.ci/docker` uses Docker and Podman.
+//! `sync docker` against a stand-in for the engine, in a production cluster. `.ci/docker/run` uses Docker and Podman.
 
 use crate::support::cluster::{Agent, LICTOR, until, write};
 use crate::support::dig;

@@ -1,4 +1,4 @@
-//! The catalog sync against a stand-in for the API server, and what the chart needs. `.ci/kubernetes` uses a real one.
+//! The catalog sync against a stand-in for the API server, and what the chart needs. `.ci/kubernetes/run` uses a real one.
 
 use crate::support::cluster::{Agent, Cluster, LICTOR, lictor, until, write};
 use crate::support::dig;

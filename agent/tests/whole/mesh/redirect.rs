@@ -1,4 +1,4 @@
-//! The rules that `connect redirect-traffic` prints. `.ci/transparent` applies them.
+//! The rules that `connect redirect-traffic` prints. `.ci/transparent/run` applies them.
 
 use crate::support::cluster::{Agent, Cluster, lictor, until};
 use crate::support::production::Secure;

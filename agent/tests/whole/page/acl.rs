@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 const RULES: &str = "service \"web\" {\n  policy = \"read\"\n}";
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn acl_objects_are_written_only_with_permission() {
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);

@@ -76,7 +76,7 @@ async fn store_objects(site: &Site<'_>) -> [String; 2] {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn every_view_holds_awkward_data() {
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);

@@ -27,7 +27,7 @@ async fn shop(cluster: &Cluster) -> Site<'_> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn readers_find_what_they_came_for() {
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);

@@ -6,7 +6,7 @@ use crate::support::dig;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn an_instance_that_fails_its_callers_is_marked_in_every_view() {
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);
@@ -37,7 +37,7 @@ async fn an_instance_that_fails_its_callers_is_marked_in_every_view() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn a_failing_call_appears_and_disappears() {
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);
@@ -69,7 +69,7 @@ async fn a_failing_call_appears_and_disappears() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn an_inferred_dependency_is_marked() {
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);
@@ -89,7 +89,7 @@ async fn an_inferred_dependency_is_marked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn the_page_of_a_service_says_that_it_is_no_caller() {
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);
@@ -106,7 +106,7 @@ async fn the_page_of_a_service_says_that_it_is_no_caller() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn a_healthy_service_shows_a_caller_that_is_known_only_by_its_node() {
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);

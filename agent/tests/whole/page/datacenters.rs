@@ -20,7 +20,7 @@ fn lacks(browser: &mut Browser, text: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn reads_and_writes_go_to_the_selected_datacenter() {
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);

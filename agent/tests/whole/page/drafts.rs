@@ -8,7 +8,7 @@ use serde_json::json;
 const RULES: &str = "key \"secret-name\" {\n  policy = \"read\"\n}";
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn drafts_outlast_navigation_and_their_token() {
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);

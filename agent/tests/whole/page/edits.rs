@@ -27,7 +27,7 @@ fn save(browser: &mut Browser, message: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn a_key_keeps_every_byte_that_was_not_edited() {
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);
@@ -84,7 +84,7 @@ async fn a_save_without_a_response_is_recognised(site: &Site<'_>, browser: &mut 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn a_confirmation_names_the_locks_that_it_affects() {
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);
@@ -114,7 +114,7 @@ async fn a_confirmation_names_the_locks_that_it_affects() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn intentions_keep_their_ids_and_metadata() {
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);
@@ -159,7 +159,7 @@ async fn intentions_keep_their_ids_and_metadata() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn a_placeholder_works_when_it_is_typed() {
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);

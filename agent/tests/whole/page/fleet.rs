@@ -32,7 +32,7 @@ async fn register_fleet(site: &Site<'_>, size: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn a_fleet_with_long_names_fits_on_a_screen() {
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);
@@ -65,7 +65,7 @@ async fn a_fleet_with_long_names_fits_on_a_screen() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn short_names_stay_distinct() {
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);

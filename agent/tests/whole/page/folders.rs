@@ -9,7 +9,7 @@ const API_BYTES: &str = "performance.getEntriesByType('resource').filter(entry =
     .reduce((sum, entry) => sum + entry.decodedBodySize, 0)";
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn a_folder_is_opened_without_loading_other_keys() {
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);
@@ -34,7 +34,7 @@ async fn a_folder_is_opened_without_loading_other_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn a_team_works_in_the_only_folder_that_it_may_list() {
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);

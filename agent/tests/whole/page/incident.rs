@@ -33,7 +33,7 @@ fn health_column(browser: &mut Browser, healths: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn services_that_are_down_stand_out() {
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);

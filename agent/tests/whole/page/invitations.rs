@@ -7,7 +7,7 @@ use serde_json::json;
 const NODE: &str = "web-k3vq7tzm2xw5hd4a";
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn invitations_are_listed_and_machines_are_found_by_host_name() {
     let mut secure = Secure::new(1).await;
     secure.admin_request("PUT", "/v1/acl/invitation", json!({"Group": "web", "Services": ["shop"]})).await;

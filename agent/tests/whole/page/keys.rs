@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 const FLAGS: u64 = 0x2ddc_cbc0_58a5_0c18;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn keys_and_sessions_are_written_only_with_permission() {
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);

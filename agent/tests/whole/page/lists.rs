@@ -45,7 +45,7 @@ fn count_rows(browser: &mut Browser, total: usize) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn every_row_of_a_long_list_is_reachable() {
     run_alone();
     let cluster = Cluster::new();
@@ -83,7 +83,7 @@ async fn every_row_of_a_long_list_is_reachable() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn services_are_filtered_by_kind_and_source() {
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);

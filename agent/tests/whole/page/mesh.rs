@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 const EXACT: &str = "connect/intentions/exact?source=web&destination=api";
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn intentions_are_edited_and_routes_are_drawn() {
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);

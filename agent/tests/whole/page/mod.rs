@@ -40,7 +40,7 @@ const OVERLAPS: &str = include_str!("overlaps.js");
 
 fn axe() -> String {
     let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join("../ui-tools/node_modules/axe-core/axe.min.js");
-    std::fs::read_to_string(path).expect("axe-core must be installed: run .ci/ui")
+    std::fs::read_to_string(path).expect("axe-core must be installed: run .ci/lint/run")
 }
 
 fn browser(cluster: &Cluster) -> Browser {

@@ -9,7 +9,7 @@ const LOCAL: &str = "services/web/instances/atlas/web%201";
 const REMOTE: &str = "services/web/instances/boreas/web%202";
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn operations_are_offered_only_with_permission() {
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);

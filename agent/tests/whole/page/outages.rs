@@ -22,7 +22,7 @@ fn nothing_passes(browser: &mut Browser, name: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn no_dead_server_passes() {
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);
@@ -64,7 +64,7 @@ async fn no_dead_server_passes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn a_list_that_is_held_still_shows_every_change() {
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);
@@ -89,7 +89,7 @@ async fn a_list_that_is_held_still_shows_every_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn a_narrow_token_over_https_sees_a_key_once_it_may() {
     let secure = Secure::new(1).await;
     let token = secure.token("team", r#"key_prefix "team/" { policy = "write" }"#).await;

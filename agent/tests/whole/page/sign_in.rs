@@ -5,7 +5,7 @@ use crate::support::cluster::Cluster;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn a_tab_sees_what_its_token_may() {
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);
@@ -60,7 +60,7 @@ async fn a_tab_sees_what_its_token_may() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn a_token_that_ends_leads_to_the_form_and_a_visitor_sees_what_is_public() {
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);
@@ -90,7 +90,7 @@ async fn a_token_that_ends_leads_to_the_form_and_a_visitor_sees_what_is_public()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn a_refusal_for_another_reason_is_not_blamed_on_the_token() {
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);

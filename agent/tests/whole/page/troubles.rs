@@ -21,7 +21,7 @@ fn snapshot(browser: &mut Browser, watch: &str, rows: &Value) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn all_is_well_only_without_troubles_and_with_a_current_leader() {
     const LEADERLESS: &str = "window.state = { LeaderlessSince: new Date().toISOString(), Missing: 1, Servers: [] }";
     const LED: &str = "window.state = { Leader: 'atlas', Servers: [] }";

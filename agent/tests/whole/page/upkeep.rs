@@ -23,7 +23,7 @@ const MOCK: &str = "
     };";
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
 async fn what_is_due_is_shown_or_said_to_be_unknown() {
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);

@@ -1,4 +1,4 @@
-//! A monitor and a minimum in a production cluster. `.ci/health` tests them with faults and real databases.
+//! A monitor and a minimum in a production cluster. `.ci/health/run` tests them with faults and real databases.
 
 use crate::support::cluster::{lictor, until};
 use crate::support::dig;

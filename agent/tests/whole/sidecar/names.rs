@@ -1,4 +1,4 @@
-//! `-http-proxy` in a production cluster, through a client agent. `.ci/by-name` has further clients.
+//! `-http-proxy` in a production cluster, through a client agent. `.ci/by-name/run` has further clients.
 
 use super::Sidecar;
 use super::traffic::{Load, RULES, at, web_becomes};
