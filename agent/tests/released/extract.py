@@ -11,13 +11,15 @@ import tarfile
 from pathlib import Path
 from typing import Any
 
-FIELDS = ("get", "dig", "answer", "holds", "sha256", "index", "status")
+FIELDS = ("get", "dig", "put", "port", "body", "answer", "holds", "sha256", "index", "status")
 # The reads that a client agent answers from its own records.
 LOCAL = ("/v1/agent/self", "/v1/agent/services", "/v1/agent/checks")
 # The whole clusters, and their archives in the recording.
 CLUSTERS = {
+    "finished": "finished.tar.gz",
     "groups": "groups.tar.gz",
     "held": "held.tar.gz",
+    "merged": "merged.tar.gz",
     "paxos": "paxos-killed.tar.gz",
     "secure": "secure.tar.gz",
     "shared": "shared.tar.gz",
@@ -25,7 +27,8 @@ CLUSTERS = {
 
 
 def write_reads(path: Path, reads: list[dict[str, Any]], fields: tuple[str, ...] = FIELDS) -> None:
-    chosen = [{key: read[key] for key in fields if key in read} for read in reads if "get" in read or "dig" in read]
+    # Of the writes, only those at the shared port show what no read does.
+    chosen = [{key: read[key] for key in fields if key in read} for read in reads if read.keys() & {"get", "dig", "port"}]
     path.write_text("".join(json.dumps(read, separators=(",", ":")) + "\n" for read in chosen))
 
 

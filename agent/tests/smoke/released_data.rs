@@ -33,6 +33,10 @@ struct Read {
     at: Option<String>,
     #[serde(default)]
     token: String,
+    /// The shared port, for a write.
+    port: Option<u16>,
+    #[serde(default)]
+    body: Value,
     #[serde(flatten)]
     request: Request,
     #[serde(flatten)]
@@ -43,6 +47,7 @@ struct Read {
 #[serde(rename_all = "lowercase")]
 enum Request {
     Get(String),
+    Put(String),
     /// A name and a type of record.
     Dig(String, String),
 }
@@ -75,22 +80,25 @@ struct Response {
     body: Value,
 }
 
-impl Request {
-    async fn send(&self, cluster: &Cluster, agent: &Agent, token: &str) -> Option<Response> {
-        match self {
-            Self::Get(path) => {
-                let response = cluster.http.get(agent.url(path)).header("x-consul-token", token).send().await.ok()?;
-                let status = response.status().as_u16();
-                let index =
-                    response.headers().get("x-consul-index").and_then(|index| index.to_str().ok()?.parse().ok());
-                let body = if status == 200 { response.json().await.ok()? } else { response.text().await.ok()?.into() };
-                Some(Response { status, index, body })
+impl Read {
+    async fn send(&self, cluster: &Cluster, agent: &Agent) -> Option<Response> {
+        let request = match &self.request {
+            Request::Get(path) => cluster.http.get(agent.url(path)),
+            Request::Put(path) => {
+                cluster.http.put(format!("http://{}:{}{path}", agent.ip, self.port?)).json(&self.body)
             }
-            Self::Dig(name, kind) => {
+            Request::Dig(name, kind) => {
                 let (_, records) = dig::resolve(agent.ip, name, kind.parse().unwrap()).await?;
-                Some(Response { status: 200, index: None, body: records.into() })
+                return Some(Response { status: 200, index: None, body: records.into() });
             }
-        }
+        };
+
+        let response = request.header("x-consul-token", &self.token).send().await.ok()?;
+        let status = response.status().as_u16();
+        let index = response.headers().get("x-consul-index").and_then(|index| index.to_str().ok()?.parse().ok());
+        let text = response.text().await.ok()?;
+        let body = serde_json::from_str(&text).unwrap_or_else(|_| text.into());
+        Some(Response { status, index, body })
     }
 }
 
@@ -160,8 +168,8 @@ async fn check(cluster: &Cluster, agents: &mut [Agent], commit: &str, name: &str
     let reads = fs::read_to_string(stored(commit, name)).unwrap();
     assert!(!reads.is_empty(), "{commit}/{name} has no reads");
     for line in reads.lines() {
-        let Read { at, token, request, expected } = serde_json::from_str(line).unwrap();
-        let agent = agents.iter_mut().find(|agent| at.as_ref().is_none_or(|name| *name == agent.name)).unwrap();
+        let read: Read = serde_json::from_str(line).unwrap();
+        let agent = agents.iter_mut().find(|agent| read.at.as_ref().is_none_or(|name| *name == agent.name)).unwrap();
         let mut problem = "the request fails".to_owned();
         let outcome = poll(name, Duration::from_millis(50), Duration::from_secs(60), async || {
             assert!(
@@ -169,11 +177,11 @@ async fn check(cluster: &Cluster, agents: &mut [Agent], commit: &str, name: &str
                 "the agent has ended on the data of {commit}:\n{}",
                 agent.log()
             );
-            let response = request.send(cluster, agent, &token).await?;
-            expected.compare(response).map_err(|difference| problem = difference).ok()
+            let response = read.send(cluster, agent).await?;
+            read.expected.compare(response).map_err(|difference| problem = difference).ok()
         })
         .await;
-        assert!(outcome.is_ok(), "{commit}/{name}: {request:?}: {problem}");
+        assert!(outcome.is_ok(), "{commit}/{name}: {:?}: {problem}", read.request);
     }
 }
 
@@ -232,7 +240,7 @@ async fn the_backup_of_each_release_is_restored() {
 
 /// Opens a cluster as each release since `first` has stored it.
 async fn open_cluster(name: &str, first: &str) {
-    // Every stored cluster has an agent at this address, so the claim covers the others.
+    // The stored clusters share their addresses, so one claim covers them all.
     let _claim = claim(CLIENT_IP).await;
     let (_, later) = COMMITS.split_at(COMMITS.find(first).unwrap());
     for commit in later.lines() {
@@ -294,4 +302,14 @@ async fn instances_of_the_shared_port_stay() {
 #[tokio::test]
 async fn a_cluster_that_was_held_at_an_old_level_opens() {
     open_cluster("held", "ff7e866f").await;
+}
+
+#[tokio::test]
+async fn restores_that_merged_and_definitions_at_the_shared_port_stay() {
+    open_cluster("merged", "73b4b6d6").await;
+}
+
+#[tokio::test]
+async fn a_token_that_was_deleted_just_before_the_level_rose_stays_deleted() {
+    open_cluster("finished", "73b4b6d6").await;
 }

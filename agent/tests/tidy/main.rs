@@ -124,7 +124,8 @@ fn the_index_lists_every_page() {
 #[test]
 fn contributing_lists_every_script() {
     let page = checkout::read(".github/CONTRIBUTING.md");
-    let scripts = checkout::files(".ci/").into_iter().filter(|path| path.matches('/').count() == 1 || path.ends_with("/run"));
+    let scripts =
+        checkout::files(".ci/").into_iter().filter(|path| path.matches('/').count() == 1 || path.ends_with("/run"));
     let missing = scripts.filter(|path| !['`', ' '].iter().any(|end| page.contains(&format!("\n| `{path}{end}"))));
     check("add these to the scripts in .github/CONTRIBUTING.md:", &Vec::from_iter(missing.map(str::to_owned)));
 }
