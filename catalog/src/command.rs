@@ -29,7 +29,9 @@ use uuid::Uuid;
 /// verdicts of callers; level 15 stored invitations; level 16 reboots, lost nodes in a minimum, lasting revocations,
 /// and the shared node; level 17 the instances and first failures of checks in the journal, lasting deletions of
 /// configured tokens, credentials for the server port, and restores that take only the data.
-pub const FEATURE_LEVEL: u32 = 17;
+///
+/// Level 18 is for everything that 0.5.0 is the first to store.
+pub const FEATURE_LEVEL: u32 = 18;
 
 /// The feature level from which on there is a journal.
 pub(crate) const JOURNAL_LEVEL: u32 = 4;
@@ -81,12 +83,12 @@ pub(crate) const ENROLMENT_LEVEL: u32 = 15;
 pub const FLEET_LEVEL: u32 = 16;
 /// The feature level of [`Event::CheckResult`](crate::model::Event::CheckResult). It adds no command.
 pub(crate) const CHECK_RESULTS_LEVEL: u32 = 17;
-/// The feature level from which the server port and new servers need credentials, and a configured token stays deleted.
-pub const CREDENTIALS_LEVEL: u32 = 17;
+/// The feature level from which a configured token stays deleted.
+pub(crate) const CREDENTIALS_LEVEL: u32 = 17;
 /// The feature level of [`RestoreCommand::CommitData`].
-pub const DATA_RESTORE_LEVEL: u32 = 17;
+const DATA_RESTORE_LEVEL: u32 = 17;
 /// The feature level from which a registration means the same on the shared node as at an agent.
-pub const SHARED_DEFINITIONS_LEVEL: u32 = 17;
+pub(crate) const SHARED_DEFINITIONS_LEVEL: u32 = 17;
 
 /// First byte of every encoded entry.
 const FORMAT: u8 = 1;
@@ -472,7 +474,7 @@ pub enum AclCommand {
     },
     /// Deletes a row, which must exist.
     Delete(AclKey),
-    /// Remembers a configured token that was deleted below [`CREDENTIALS_LEVEL`], by the digest of its secret.
+    /// Remembers a configured token that was deleted below level 17, by the digest of its secret. Only stored logs have it.
     RememberDeletion([u8; 32]),
 }
 

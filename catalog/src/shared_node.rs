@@ -29,7 +29,7 @@ pub enum SharedNodeCommand {
 /// What an application asks for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum InstanceChange {
-    /// A registration below [`SHARED_DEFINITIONS_LEVEL`](crate::command::SHARED_DEFINITIONS_LEVEL).
+    /// A registration below level 17. Only stored logs have it.
     Register {
         instance: Box<Service>,
         checks: Vec<Check>,

@@ -36,7 +36,6 @@ pub enum Source {
     Backups,
     Syncs,
     OutdatedAgents,
-    Upgrade,
     Bridge,
     MeshRoot,
     AuthMethods,

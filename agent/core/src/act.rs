@@ -92,8 +92,6 @@ pub enum AgentAction {
     ListOwnKeys,
     /// On the leader: this server has shown a credential, and may be added.
     AdmitServer(lictor_consensus::Member),
-    /// On a server: whether it knows agents for which the feature level must not rise by itself.
-    DelayUpgrade(bool),
     /// Takes the gossip keys that a server has sent.
     AdoptKeys(Vec<Key>),
     /// On the leader: when the agents without gossip have last talked to any server.

@@ -337,10 +337,6 @@ impl Agent {
                 let is_admitted = self.role.as_mut().is_some_and(|role| role.admit_server(server, now));
                 effects.push(if is_admitted { done } else { no_leader(ticket) });
             }
-            AgentAction::DelayUpgrade(is_delayed) => {
-                self.with_role(|role| role.delay_upgrade(is_delayed));
-                effects.push(done);
-            }
             AgentAction::Resync => {
                 self.registry.resync(now);
                 effects.push(done);

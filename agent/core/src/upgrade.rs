@@ -5,9 +5,9 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 /// The lowest feature level at which this release writes, and that a server beside it must support.
-pub(crate) const LEVEL_MIN: u32 = 16;
+pub(crate) const LEVEL_MIN: u32 = 17;
 /// The release to which a server can be rolled back while the cluster has `LEVEL_MIN`.
-pub const PREVIOUS_RELEASE: &str = "0.3.0";
+pub const PREVIOUS_RELEASE: &str = "0.4.0";
 
 /// What an operator asks of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

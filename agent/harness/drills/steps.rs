@@ -16,7 +16,6 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 const BACKUP: &str = "backup.snap";
-const DATA_RESTORE_LEVEL: u64 = 17;
 
 impl Site<'_> {
     pub async fn perform(&mut self, step: Step) -> Result<()> {
@@ -161,22 +160,8 @@ impl Site<'_> {
         Ok(())
     }
 
-    /// As both releases can, below the feature level that takes only the data.
-    async fn restore_whole(&self, agent: &Agent, saved: &Range<Moment>) -> Result<()> {
-        let begun = self.observer.now();
-        let archive = fs::read(self.operator.cluster.dir.join(BACKUP))?;
-        let request = self.operator.cluster.http.put(agent.url("/v1/snapshot?whole")).body(archive);
-        request.bearer_auth(&self.operator.folder.root).send().await?.error_for_status()?;
-        self.observer.ledger.borrow_mut().restored(saved, begun);
-        Ok(())
-    }
-
     async fn save_and_restore(&self) -> Result<()> {
         let saved = self.save().await?;
-        let status = self.operator.get(&self.clients[1], "/v1/operator/upgrade").await?;
-        if status["FeatureLevel"].as_u64().ok_or("no feature level")? < DATA_RESTORE_LEVEL {
-            return self.restore_whole(&self.clients[1], &saved).await;
-        }
         self.restore(&self.clients[1], &saved).await
     }
 

@@ -26,7 +26,7 @@ pub(super) struct ServiceState {
     tags: Vec<String>,
     defined: Option<DefinedTags>,
     is_denied: bool,
-    /// Unused, but 0.3.0 reads no record without it.
+    /// Unused, but 0.4.0 reads no record without it.
     boot: String,
 }
 

@@ -265,16 +265,11 @@ kinds! {
         "Change the stored value with `lictor operator autopilot set-config`. Or correct the configuration, and run `lictor reload`.";
     ServerOutdated "server-outdated" Warning "Server too old for its cluster"
         "A server does not support the cluster's [feature level](../servers.md#finish-or-hold-an-upgrade)."
-        "Upgrade that server, which is not promoted to voter until then. One of 0.2.0 or earlier gets no log and no \
-         vote: upgrade all servers to 0.3.0 first, or stop all servers and start them with this release.";
+        "Upgrade that server, which is not promoted to voter until then. One of 0.3.0 or earlier gets no log and no \
+         vote: upgrade all servers to 0.4.0 first, or stop all servers and start them with this release.";
     AgentOutdated "agent-outdated" Warning "Agent too old"
-        "A live client agent runs 0.2.0 or earlier, which these servers do not support."
+        "A live client agent runs 0.3.0 or earlier, which these servers do not support."
         "Upgrade and restart the agents that are named. Until then, their look-ups and registrations may fail.";
-    UpgradeDelayed "upgrade-delayed" Warning "Upgrade waits for agents"
-        "The [feature level](servers.md#feature-level) does not rise, since live agents run 0.3.0 or would then be refused."
-        "Upgrade the agents that are named. Give those without a credential `encrypt` or `acl.tokens.agent`, and give \
-         all servers certificates with the servers' name. Until the level is 17, the server port needs no gossip key, a \
-         new server needs no credential, and a deleted token returns if it is in a server's configuration.";
     ServerUnauthorized "server-unauthorized" Warning "New server has no credential"
         "A server waits to be added, and has shown no [credential](../security.md#what-each-protection-keeps-out)."
         "If it is yours, enable ACLs there, and set its `acl.tokens.agent` to a token with `node:write` on its name. \

@@ -9,7 +9,6 @@ use super::{Context, acl, answer, wire};
 use crate::call::{AgentAction, Call, Plan, Read, Reply, Subject, WriteAnswer};
 use lictor_catalog::Session;
 use lictor_catalog::acl::{Access, Resource};
-use lictor_catalog::command::SHARED_DEFINITIONS_LEVEL;
 use lictor_catalog::health::ReservedId;
 use lictor_catalog::model::{SERF_HEALTH, ServiceKind, ServiceName, folded};
 use lictor_catalog::shared_node::{CheckReplacement, InstanceChange, SHARED_NODE, SharedNodeCommand};
@@ -178,21 +177,14 @@ fn instance_change(context: &Context<'_>, change: Change) -> Result<Option<(Serv
         Change::RegisterService { spec, replace_checks: replacement } => {
             let service = writable_service(context, &spec.service.name)?;
             validate_instance(&spec.service)?;
-            let checks = spec.checks.into_iter().map(|check| check_row(store, check)).collect::<Result<_, _>>()?;
-
-            let instance = Box::new(spec.service);
-            if store.feature_level() >= SHARED_DEFINITIONS_LEVEL {
-                (service, InstanceChange::Define { instance, checks, replacement })
-            } else {
-                let replaces_checks = replacement == CheckReplacement::All;
-                (service, InstanceChange::Register { instance, checks, replaces_checks })
-            }
+            let checks = spec.checks.into_iter().map(check_row).collect::<Result<_, _>>()?;
+            (service, InstanceChange::Define { instance: Box::new(spec.service), checks, replacement })
         }
         Change::DeregisterService(id) => (service_of(&id, Refused::UnknownService)?, InstanceChange::Deregister(id)),
         Change::RegisterCheck(spec) if spec.service_id.is_empty() => return Err(SharedPortError::NoInstance.into()),
         Change::RegisterCheck(spec) => {
             let service = service_of(&spec.service_id, Refused::NoSuchServiceForCheck)?;
-            (service, InstanceChange::RegisterCheck(Box::new(check_row(store, spec)?)))
+            (service, InstanceChange::RegisterCheck(Box::new(check_row(spec)?)))
         }
         Change::DeregisterCheck(id) => {
             (writable_service(context, &find_check(&id)?.service_name)?, InstanceChange::DeregisterCheck(id))
@@ -237,18 +229,7 @@ fn validate_instance(instance: &Service) -> Result<(), SharedPortError> {
     if instance.address.is_empty() { Err(SharedPortError::NoAddress) } else { Ok(()) }
 }
 
-fn check_row(store: &Store, mut spec: CheckSpec) -> Result<Check, SharedPortError> {
-    // A leader of the previous release would take the check for a changed one, or let it pass without a monitor.
-    if store.feature_level() < SHARED_DEFINITIONS_LEVEL && !matches!(spec.kind, Kind::Ttl(_)) {
-        spec = CheckSpec {
-            status: None,
-            success_before_passing: 0,
-            failures_before_warning: 0,
-            failures_before_critical: 0,
-            ..spec
-        };
-    }
-
+fn check_row(spec: CheckSpec) -> Result<Check, SharedPortError> {
     spec.id.ensure_unreserved(&spec.service_id)?;
     if spec.id.eq_ignore_ascii_case(SERF_HEALTH)
         || spec.id.is_maintenance()

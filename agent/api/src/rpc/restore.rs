@@ -35,6 +35,7 @@ pub struct RestoreTarget {
     /// The node IDs of its servers.
     pub servers: Vec<Uuid>,
     pub trust_domain: Option<Uuid>,
+    /// Unused, but 0.4.0 expects a field at this position.
     pub feature_level: u32,
     /// The cluster is empty, or keeps its data only in memory.
     pub is_expendable: bool,

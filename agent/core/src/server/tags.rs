@@ -1,5 +1,5 @@
 //! The tags of servers in gossip: Consul's, and lictor's (`engine`, `cluster`, `expect`, `level`, and at times
-//! `consensus`, `leaving`, `log_end`, `hold`, `delay` and `predecessors`).
+//! `consensus`, `leaving`, `log_end`, `hold` and `predecessors`).
 
 use crate::view::{CONSUL_LEVEL, VERSION};
 use lictor_consensus::{Algorithm, EngineId, LogEnd};
@@ -10,8 +10,6 @@ use uuid::Uuid;
 
 /// The feature level that the operator has held.
 pub(super) const HOLD_TAG: &str = "hold";
-/// Present while the server knows agents for which the feature level must not rise by itself.
-pub(super) const DELAY_TAG: &str = "delay";
 
 /// A server, as its tags describe it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,7 +64,6 @@ pub struct OwnServer {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct ClusterTags {
     pub(super) hold: Option<u32>,
-    pub(super) is_delayed: bool,
     pub(super) predecessors: Vec<Uuid>,
 }
 
@@ -75,8 +72,7 @@ impl ClusterTags {
         let lineages: Vec<_> = self.predecessors.iter().map(|cluster| Lineage::of(*cluster).to_string()).collect();
         let predecessors = (!lineages.is_empty()).then(|| (PREDECESSORS_TAG.to_owned(), lineages.join(",")));
         let hold = self.hold.map(|level| (HOLD_TAG.to_owned(), level.to_string()));
-        let delay = self.is_delayed.then(|| (DELAY_TAG.to_owned(), "1".to_owned()));
-        [hold, delay, predecessors].into_iter().flatten()
+        [hold, predecessors].into_iter().flatten()
     }
 }
 

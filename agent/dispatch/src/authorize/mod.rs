@@ -391,7 +391,6 @@ pub(crate) fn act<H: Host>(host: &H, act: &AgentAction, caller: &Caller, permiss
         | AgentAction::ListOwnKeys
         | AgentAction::AdoptKeys(_)
         | AgentAction::AdmitServer(_)
-        | AgentAction::DelayUpgrade(_)
         | AgentAction::TransferLeadership(_)
         | AgentAction::RemoveServer(_)
         | AgentAction::Recover(_)

@@ -27,8 +27,6 @@ use std::time::Duration;
 use uuid::Uuid;
 
 pub const PATH: &str = "/v1/health/troubles";
-/// Marks a response that lists its own gaps. The commands of 0.3.0 require it.
-const COMPLETED: &str = "x-lictor-conditions";
 
 /// How long to wait for the leader, and then for a stale read from any server.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -71,7 +69,6 @@ pub(super) async fn complete<H: Host>(host: &H, call: &Call, route: &'static Rou
         let index = call.params.get("index").and_then(|index| index.parse::<u64>().ok()).unwrap_or(0).max(1);
         Reply::json("[]").with("x-consul-index", index.to_string()).with(KNOWN_LEADER, "false")
     });
-    let reply = reply.with(COMPLETED, "true");
     if known.is_empty() && announced.is_empty() && gaps.is_empty() {
         return reply;
     }

@@ -133,12 +133,6 @@ impl PeerConnection {
         Some(&self.remote.get()?.datacenter)
     }
 
-    /// How an operator knows the peer, once it has greeted.
-    pub(super) fn label(&self) -> Option<String> {
-        let remote = self.remote.get().map(|hello| format!("{}.{}", hello.name, hello.datacenter));
-        remote.or_else(|| self.name().map(str::to_owned))
-    }
-
     /// The node that the certificate names.
     pub(super) fn certified_node(&self) -> Option<&str> {
         if let Peer::Agent(agent) = &self.peer { Some(&agent.node) } else { None }
@@ -166,7 +160,8 @@ impl PeerConnection {
     pub fn check_again<H: Host>(&self, host: &H) -> Result<(), PortError> {
         self.check_revocation(host)?;
         // Until its greeting, it is served nothing.
-        if self.label().is_some() { self.check_credential(host) } else { Ok(()) }
+        let has_greeted = self.remote().is_some() || self.hello().is_some();
+        if has_greeted { self.check_credential(host) } else { Ok(()) }
     }
 
     /// Refuses a certificate whose token was deleted.

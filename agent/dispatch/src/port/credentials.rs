@@ -2,8 +2,6 @@
 //!
 //! Where gossip requires a key, every caller needs that key, a certificate or a token. A token is not enough to act as a
 //! server. Nor is a certificate that lacks the servers' name, if this server's own has it.
-//!
-//! Below [`CREDENTIALS_LEVEL`], a caller that lacks these is served, and delays the rise of the level.
 
 use super::{Peer, PeerConnection, PortError, Security};
 use crate::authorize::{authorize_node_write, identify_locally};
@@ -14,7 +12,6 @@ use lictor_api::acl::Principal;
 use lictor_api::call::AgentAction;
 use lictor_api::rpc::CertificateRequest;
 use lictor_api::rpc::credentials::{AdmissionRequest, Credentials, KEYS_WAIT, KeysRequest, KeysResponse};
-use lictor_catalog::command::CREDENTIALS_LEVEL;
 use lictor_catalog::model::Secret;
 use lictor_consensus::Member as Voter;
 use lictor_core::server::tags::ServerTags;
@@ -71,15 +68,6 @@ impl Proof {
     }
 }
 
-/// Whether this server refuses callers without a credential. One that has no level yet does, unless it is joining servers
-/// of the previous release.
-pub fn requires_credentials<H: Host>(host: &H) -> bool {
-    match host.view().store.feature_level() {
-        0 => gossip::all_servers_offer(host, CREDENTIALS_LEVEL),
-        level => level >= CREDENTIALS_LEVEL,
-    }
-}
-
 /// Neither the default policy nor the anonymous token is a credential.
 fn is_token<H: Host>(host: &H, view: &View, secret: &str) -> bool {
     !secret.is_empty()
@@ -91,15 +79,8 @@ impl PeerConnection {
         !matches!(self.security, Security::Plain | Security::Encrypted)
     }
 
-    /// Whether the next certificate of the peer needs a key or a token, which the level should wait for.
-    fn will_need_proof<H: Host>(&self, host: &H) -> bool {
-        matches!(self.peer, Peer::Agent(_)) && host.facts().config.tls.auto_encrypt.give && !requires_credentials(host)
-    }
-
     fn lacks_key<H: Host>(&self, host: &H) -> bool {
-        host.facts().config.requires_gossip_key()
-            && !self.proof.has_key()
-            && (!self.is_certified() || self.will_need_proof(host))
+        host.facts().config.requires_gossip_key() && !self.proof.has_key() && !self.is_certified()
     }
 
     pub(super) fn has_lasting_credential<H: Host>(&self, host: &H) -> bool {
@@ -136,33 +117,22 @@ impl PeerConnection {
     }
 
     pub(super) fn check_credential<H: Host>(&self, host: &H) -> Result<(), PortError> {
-        match self.missing_credential(host) {
-            Some(error) => refuse(host, error, self.label().as_deref()),
-            None => Ok(()),
-        }
+        self.missing_credential(host).map_or(Ok(()), |error| Err(refusal(host, error)))
     }
 
     /// The request's own token is a credential too.
     pub fn check_enrolment<H: Host>(&self, host: &H, request: &CertificateRequest) -> Result<(), PortError> {
         if self.lacks_key(host) && !is_token(host, &host.view(), &request.token) {
-            return refuse(host, PortError::NoCredential, Some(&request.node));
+            return Err(refusal(host, PortError::NoCredential));
         }
         Ok(())
     }
 }
 
-/// Refuses a caller that lacks a credential, or only remembers it.
-fn refuse<H: Host>(host: &H, error: PortError, caller: Option<&str>) -> Result<(), PortError> {
-    if !requires_credentials(host) {
-        if let Some(name) = caller {
-            host.state().unproved_callers.note(name, host.now());
-        }
-        return Ok(());
-    }
-
-    // Its log may still bring the caller's token, or a lower level.
+/// The error for a caller that lacks a credential. A starting server makes it wait, since the log may still bring its token.
+fn refusal<H: Host>(host: &H, error: PortError) -> PortError {
     let is_starting = host.cluster().is_some() && !host.view().caught_up;
-    Err(if is_starting { Unserved::NotCaughtUp.into() } else { error })
+    if is_starting { Unserved::NotCaughtUp.into() } else { error }
 }
 
 /// Lets the leader add the server that has greeted, if it has the servers' name in its certificate or a token for its node.
@@ -187,8 +157,7 @@ pub(super) async fn admit_server<H: Host>(
     let may_write_node =
         |secret| is_token(host, &view, secret) && authorize_node_write(host, &view, secret, &hello.name).is_ok();
     let has_token = request.tokens(sender, view.store.acl()).any(|token| may_write_node(token.secret.reveal()));
-    let is_needed = view.store.feature_level() >= CREDENTIALS_LEVEL && host.facts().config.admits_servers_by_token();
-    if is_needed && !has_token && connection.security != Security::ServerName {
+    if host.facts().config.admits_servers_by_token() && !has_token && connection.security != Security::ServerName {
         // A voter that has restarted needs none, and will hear from this leader.
         let is_member = cluster.is_some() && view.servers.iter().any(|server| server.id == sender.id);
         return Err(if is_member { Unserved::Busy.into() } else { PortError::NoServerToken(hello.name.clone()) });

@@ -28,7 +28,6 @@ mod submission;
 mod wan;
 
 pub use connection::{Peer, PeerConnection, Security};
-pub use credentials::requires_credentials;
 
 use crate::admission;
 use crate::admission::state::Class;
@@ -239,19 +238,15 @@ pub enum PortError {
     Unverified,
     #[error("only servers take part in consensus, and the certificate of this agent does not name one")]
     NotServer,
-    #[error(
-        "this server's certificate has the name server.<datacenter>.<domain>, so since 0.4.0 every server's must have it"
-    )]
+    #[error("this server's certificate has the name server.<datacenter>.<domain>, so every server's must have it")]
     NoServerName,
     #[error(
-        "gossip is encrypted here, so since 0.4.0 the server port requires a credential: set encrypt to the cluster's \
+        "gossip is encrypted here, so the server port requires a credential: set encrypt to the cluster's \
          gossip key, also with disable_gossip, and after a missed rotation remove serf/ from the data directory. A \
-         client agent may have a valid token in acl.tokens.agent instead. Upgrade an agent of 0.3.0"
+         client agent may have a valid token in acl.tokens.agent instead. Upgrade an agent of 0.3.0 or earlier"
     )]
     NoCredential,
-    #[error(
-        "since 0.4.0, a new server of this cluster needs a token with 'node:write' on {0:?}: set it in acl.tokens.agent"
-    )]
+    #[error("a new server of this cluster needs a token with 'node:write' on {0:?}: set it in acl.tokens.agent")]
     NoServerToken(String),
     #[error("this agent has none of the servers' gossip keys: set encrypt, and remove serf/ from its data directory")]
     OtherKeys,

@@ -13,7 +13,6 @@ use lictor_api::call::{Reply, RestoreOptions};
 use lictor_api::rpc::restore::{RestoreTarget, RestoreTargetRequest};
 use lictor_api::rpc::transport::RpcError;
 use lictor_base::list::short_list;
-use lictor_catalog::command::DATA_RESTORE_LEVEL;
 use lictor_catalog::shared_node::SHARED_NODE;
 use lictor_catalog::{RestoreCommand, Store};
 use lictor_core::unserved::Unserved;
@@ -26,12 +25,6 @@ pub enum RestoreRefusal {
          -other-datacenter (?other-datacenter)"
     )]
     OtherDatacenter { theirs: String, ours: String },
-    #[error(
-        "below feature level {DATA_RESTORE_LEVEL}, a restore also brings back revoked credentials, former machines and \
-         ended sessions. Upgrade all servers and run `lictor operator upgrade finish`, or add -whole (?whole) if that is \
-         intended"
-    )]
-    Level,
     #[error(
         "the former data cannot be saved: {0}. Correct that, or save it elsewhere and add -without-saving (?without-saving)"
     )]
@@ -64,8 +57,6 @@ impl<'a> RestorePlan<'a> {
     ) -> Result<Self, Reply> {
         let target = match until_served(host, || fetch_target(host, token)).await? {
             Ok(target) => target,
-            Err(RpcError::Unsupported { .. }) if options.is_whole => RestoreTarget::default(),
-            Err(RpcError::Unsupported { .. }) => return Err(RestoreRefusal::Level.into()),
             Err(RpcError::Denied(reason)) => return Err(Reply::text(403, reason)),
             Err(_) => return Err(forward::refusal(host, Unserved::Unreachable)),
         };
@@ -79,11 +70,7 @@ impl<'a> RestorePlan<'a> {
             return Err(RestoreRefusal::OtherDatacenter { theirs, ours: ours.clone() }.into());
         }
 
-        let plan = Self { backup, origin: origin.compared_with(backup, &target), target, options };
-        if !plan.is_whole() && plan.target.feature_level < DATA_RESTORE_LEVEL {
-            return Err(RestoreRefusal::Level.into());
-        }
-        Ok(plan)
+        Ok(Self { backup, origin: origin.compared_with(backup, &target), target, options })
     }
 
     /// Whether it also replaces the trust, the nodes and the sessions.

@@ -24,11 +24,6 @@ pub(crate) fn live_servers<H: Host>(host: &H) -> Vec<SocketAddr> {
     server_members(&host.local()).map(|member| member.address).collect()
 }
 
-/// Whether every live server supports this feature level.
-pub(crate) fn all_servers_offer<H: Host>(host: &H, level: u32) -> bool {
-    server_members(&host.local()).filter_map(ServerTags::of).all(|tags| tags.level >= level)
-}
-
 /// Whether gossip shows a client agent no live server, or a server no majority of the voters.
 pub(crate) fn is_isolated<H: Host>(host: &H) -> bool {
     let local = host.local();

@@ -3,7 +3,6 @@
 mod contacts;
 mod date;
 pub(crate) mod leaves;
-mod open_port;
 mod pause;
 mod timeouts;
 
@@ -41,7 +40,6 @@ pub struct State {
     bridge: Option<BridgeState>,
     pub(crate) leaves: LeafCache,
     pub(crate) contacts: contacts::Contacts,
-    pub(crate) unproved_callers: open_port::UnprovedCallers,
     /// When a server last refused this agent's certificate, its address, and the reason.
     pub certificate_refusal: Mutex<Option<(Instant, SocketAddr, String)>>,
     /// The primary key first.
@@ -91,7 +89,6 @@ impl State {
             is_reboot_pending: watch::Sender::new(false),
             leaves: LeafCache::default(),
             contacts: contacts::Contacts::default(),
-            unproved_callers: open_port::UnprovedCallers::default(),
             certificate_refusal: Mutex::default(),
             gossip_keys: watch::Sender::default(),
             hub_index: AtomicU64::new(0),

@@ -9,7 +9,6 @@ use crate::host::{Host, sleep};
 use crate::wan;
 use futures_util::future::{join, join_all};
 use lictor_api::acl::{TokenResolver, digest, generate_ids, rules};
-use lictor_catalog::command::CREDENTIALS_LEVEL;
 use lictor_catalog::enrolment::{EnrolmentCommand, Invitation};
 use lictor_catalog::model::{AclPolicy, Grants, Secret, Token};
 use lictor_catalog::{AclCommand, AclKey, AclRow, Command, Store};
@@ -95,7 +94,6 @@ fn expired_tokens<H: Host>(host: &H) -> Vec<Arc<Token>> {
 
 async fn create_configured<H: Host>(host: &H) {
     let mut configured_in = None;
-    let mut existing = Vec::new();
     leader::maintain(host, |view| {
         let now_ms = host.unix_ms();
         if !view.store.acl().is_founded() {
@@ -113,25 +111,10 @@ async fn create_configured<H: Host>(host: &H) {
                 return Some(Command::Acl(command));
             }
             configured_in = period;
-            existing = existing_digests(host.resolver(), &view.store);
         }
-
-        // Below that level, only this leader knows that one was deleted.
-        if view.store.feature_level() < CREDENTIALS_LEVEL {
-            return None;
-        }
-        existing.retain(|digest| view.store.acl().token_by(digest).is_none() && !view.store.has_deleted_token(digest));
-        existing.first().map(|digest| Command::Acl(AclCommand::RememberDeletion(*digest)))
+        None
     })
     .await;
-}
-
-/// The digests of the configured secrets that have a token.
-fn existing_digests(resolver: &TokenResolver, store: &Store) -> Vec<[u8; 32]> {
-    let tokens = resolver.tokens();
-    let digests =
-        [&resolver.config().initial_management, &tokens.agent, &tokens.dns].map(|secret| digest(secret.reveal()));
-    digests.into_iter().filter(|digest| store.acl().token_by(digest).is_some()).collect()
 }
 
 /// The command that creates the first row which the configuration requires and the catalog lacks.

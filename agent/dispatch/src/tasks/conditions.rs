@@ -11,7 +11,7 @@ mod versions;
 
 use self::auth_methods::expiring_token;
 use self::schedule::Schedule;
-use self::versions::{UpgradeDelay, outdated_agents};
+use self::versions::outdated_agents;
 use super::announcement::Announcement;
 use super::{LOG, date};
 use crate::authorize;
@@ -76,7 +76,6 @@ pub async fn run<H: Host, F: Future<Output = Vec<Condition>>>(
     sleep(host, FIRST_DELAY).await;
     let local = async {
         let mut announcement = Announcement::default();
-        let mut upgrade_delay = UpgradeDelay::default();
         loop {
             conditions.set(Source::Machine, machine().await, host.now());
             if let Some(found) = examine_tokens(host).await {
@@ -85,7 +84,6 @@ pub async fn run<H: Host, F: Future<Output = Vec<Condition>>>(
             conditions.set(Source::Backups, overdue_backup(&host.view(), host.unix_ms()), host.now());
             conditions.set(Source::Syncs, of_syncs(&host.view()), host.now());
             conditions.set(Source::OutdatedAgents, outdated_agents(&host.view(), &host.local().members), host.now());
-            conditions.set(Source::Upgrade, upgrade_delay.update(host).await, host.now());
             conditions.set(Source::MeshRoot, expiring_root(&host.view(), host.unix_ms()), host.now());
             conditions.set(Source::AuthMethods, expiring_token(&host.view(), host.unix_ms()), host.now());
             conditions.set(Source::Leaves, host.state().leaves.condition(host.now(), host.unix_ms()), host.now());

@@ -26,9 +26,9 @@ use lictor_core::effect::{Effect, ExitReason, Job, ServerClaim, WanEffect};
 use lictor_core::event::Event;
 use lictor_core::report::{Digest, ReplicaReport};
 use lictor_core::view::{LocalView, View};
+use lictor_dispatch::forward;
 use lictor_dispatch::sync::rows;
 use lictor_dispatch::tasks::join;
-use lictor_dispatch::{forward, port};
 use lictor_gossip::{Key, Lineage, ListJob};
 use lictor_local::checks::Probe;
 use std::io;
@@ -215,8 +215,7 @@ impl EffectRunner {
     }
 
     fn confirm_server(&self, claim: ServerClaim) {
-        let requires_name = port::requires_credentials(&*self.dispatcher);
-        task::spawn(claims::confirm(claim, requires_name, Arc::clone(&self.client), Arc::clone(&self.handle)));
+        task::spawn(claims::confirm(claim, Arc::clone(&self.client), Arc::clone(&self.handle)));
     }
 
     /// The hub first: a client that has seen the new view must find the hub at least as new.

@@ -50,8 +50,6 @@ pub struct Handle {
     pub leadership: watch::Sender<u64>,
     /// The TLS configuration with which members are confirmed as servers.
     pub(crate) probe_tls: ArcSwapOption<Tls>,
-    /// Takes its place once the cluster requires credentials, if only this server's certificate asks for the servers' name.
-    pub(crate) named_probe_tls: ArcSwapOption<Tls>,
     /// Sends the packets of a server's WAN pool.
     pub(crate) wan_socket: OnceLock<UdpSocket>,
     /// Rises with every applied index, for reads that wait for their read index.
@@ -90,7 +88,6 @@ impl Handle {
         Self {
             telemetry: ArcSwap::from_pointee(facts.config.telemetry.clone()),
             probe_tls: ArcSwapOption::empty(),
-            named_probe_tls: ArcSwapOption::empty(),
             wan_socket: OnceLock::new(),
             facts,
             mailbox: Mailbox::default(),

@@ -20,26 +20,21 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Sets the TLS configuration of probes. They verify the other server even without `verify_outgoing`.
 pub(crate) fn configure(handle: &Handle, config: &TlsConfig, tls: &Arc<Tls>) -> Result<(), TlsError> {
-    let verifying = if handle.facts.config.server && config.rpc.verify_incoming && !config.verify_outgoing {
+    let verifying = if config.rpc.verify_incoming && tls.has_unverified_server_name() {
+        let server_name = config.unverified_server_name.clone();
+        Arc::new(Tls::new(&TlsConfig { verify_outgoing: true, server_name, ..config.clone() })?)
+    } else if handle.facts.config.server && config.rpc.verify_incoming && !config.verify_outgoing {
         Arc::new(Tls::new(&TlsConfig { verify_outgoing: true, ..config.clone() })?)
     } else {
         Arc::clone(tls)
     };
-    let named = if config.rpc.verify_incoming && tls.has_unverified_server_name() {
-        let server_name = config.unverified_server_name.clone();
-        Some(Arc::new(Tls::new(&TlsConfig { verify_outgoing: true, server_name, ..config.clone() })?))
-    } else {
-        None
-    };
     handle.probe_tls.store(Some(verifying));
-    handle.named_probe_tls.store(named);
     Ok(())
 }
 
 /// Reports the claim to the agent if it holds. The agent repeats probes that report nothing.
-pub(crate) async fn confirm(claim: ServerClaim, requires_name: bool, client: Arc<Client>, handle: Arc<Handle>) {
-    let named = if requires_name { handle.named_probe_tls.load_full() } else { None };
-    let Some(tls) = named.or_else(|| handle.probe_tls.load_full()) else { return };
+pub(crate) async fn confirm(claim: ServerClaim, client: Arc<Client>, handle: Arc<Handle>) {
+    let Some(tls) = handle.probe_tls.load_full() else { return };
 
     let hello = client.hello();
     let signature = frame(&rpc::encode(&Signature { from: client.engine().unwrap_or_default(), to: claim.engine }));

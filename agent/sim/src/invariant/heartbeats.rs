@@ -5,7 +5,6 @@
 use crate::applications::{Applications, TTL, in_catalog};
 use crate::discovery::Difference;
 use crate::{MS, SECOND, Simulation};
-use lictor_catalog::command::SHARED_DEFINITIONS_LEVEL;
 use lictor_catalog::shared_node::SHARED_NODE;
 use lictor_catalog::{Status, Store};
 
@@ -43,7 +42,7 @@ pub(super) fn check(sim: &Simulation) -> Result<(), String> {
 
 fn check_successors(applications: &Applications, before: &Store, after: &Store) -> Result<(), String> {
     // A restore can bring back an instance from before its first heartbeat.
-    if after.last_restore().is_some() || before.feature_level() < SHARED_DEFINITIONS_LEVEL {
+    if after.last_restore().is_some() {
         return Ok(());
     }
 

@@ -1,20 +1,16 @@
 //! When the feature level rises after an upgrade. A server stands for the previous release by announcing its level.
 
-use crate::production::Token;
 use crate::scenarios::network::each_seed;
 use crate::{SECOND, Setup, World};
-use lictor_api::acl::digest;
-use lictor_api::call::{AgentAction, Method};
+use lictor_api::call::Method;
 use lictor_catalog::Command;
 use lictor_catalog::command::FEATURE_LEVEL;
 use lictor_consensus::Algorithm;
-use lictor_dispatch::host::{Clock as _, StateMachine as _};
 use serde_json::{Value, json};
-use std::time::Duration;
 
-const PREVIOUS: u32 = 16;
+const PREVIOUS: u32 = 17;
 /// The level of a release before the previous one.
-const OUTDATED: u32 = 14;
+const OUTDATED: u32 = 16;
 const HOUR: u64 = 3600 * SECOND;
 const SERVERS: [usize; 3] = [0, 1, 2];
 const CLIENT: usize = 3;
@@ -95,47 +91,10 @@ fn the_level_rises_a_day_after_the_last_upgrade() {
         restart(&mut world, 1, None);
         wait(&mut world, 23 * HOUR);
         let status = request(&mut world, Method::Get, "").unwrap();
-        assert_eq!([&status["FeatureLevel"], &status["EarlierReleases"]], [&json!(PREVIOUS), &json!(["0.3.0"])]);
+        assert_eq!([&status["FeatureLevel"], &status["EarlierReleases"]], [&json!(PREVIOUS), &json!(["0.4.0"])]);
         assert!((3000..3600).contains(&status["RisesInSeconds"].as_u64().unwrap()), "{status}");
         wait(&mut world, HOUR);
         assert_eq!(level(&mut world), FEATURE_LEVEL);
-    });
-}
-
-#[test]
-fn the_level_waits_while_any_server_knows_an_agent_that_is_not_ready() {
-    each_seed(1, |algorithm, seed| {
-        let mut world = upgraded(algorithm, seed);
-        let follower = (world.leader().unwrap() + 1) % SERVERS.len();
-        for (is_delayed, expected) in [(true, PREVIOUS), (false, FEATURE_LEVEL)] {
-            let action = AgentAction::DelayUpgrade(is_delayed);
-            world.finish(follower, async move |host| host.act(action, host.now() + Duration::from_secs(1)).await);
-            world.run(10 * SECOND);
-            wait(&mut world, 25 * HOUR);
-            assert_eq!(level(&mut world), expected);
-        }
-    });
-}
-
-#[test]
-fn a_configured_token_that_was_deleted_before_the_level_rose_stays_deleted() {
-    each_seed(1, |algorithm, seed| {
-        let mut world = World::new(Setup::new(algorithm, seed, SERVERS.len(), 1));
-        world.nodes.iter_mut().for_each(|node| node.level = Some(PREVIOUS));
-        world.start_production();
-        SERVERS.into_iter().for_each(|server| restart(&mut world, server, None));
-        let accessor = |world: &World| {
-            let acl = world.process(world.leader().unwrap()).unwrap().view.store.acl();
-            acl.token_by(&digest(&Token::Dns.secret())).map(|token| token.accessor)
-        };
-
-        let path = format!("/v1/acl/token/{}", accessor(&world).unwrap());
-        assert_eq!(world.answer(0, Method::Delete, &path, "", 10 * SECOND).unwrap().status, 200);
-        assert_eq!(request(&mut world, Method::Put, "/finish").unwrap()["FeatureLevel"], FEATURE_LEVEL);
-        world.run(SECOND);
-        let leader = world.leader().unwrap();
-        restart(&mut world, leader, None);
-        assert_eq!(accessor(&world), None);
     });
 }
 
@@ -221,7 +180,7 @@ fn a_rolling_upgrade_that_skips_a_release_is_reported_and_can_be_undone() {
         assert!(!writes(&mut world, "second"));
         for server in [0, 1] {
             let troubles = troubles(&mut world, server);
-            assert!(troubles.contains("0.3.0 first") && troubles.contains("stop all servers"), "{troubles}");
+            assert!(troubles.contains("0.4.0 first") && troubles.contains("stop all servers"), "{troubles}");
             assert_eq!(world.process(server).unwrap().view.leader, None);
         }
 

@@ -4,9 +4,7 @@ use crate::cli::format::{self, Format};
 use crate::cli::verb::{CommandError, Environment, Output};
 use crate::cli::{client, table};
 use clap::{ArgMatches, Command};
-use lictor_api::http::wire::WireTrouble;
 use lictor_base::time::format_duration;
-use lictor_catalog::model::ConditionKind;
 use lictor_client::Request;
 use lictor_core::upgrade::{ServerLevel, UpgradeStatus};
 use reqwest::Method;
@@ -26,7 +24,7 @@ pub(crate) fn hold_arguments(command: Command) -> Command {
 }
 
 pub(crate) fn finish_arguments(command: Command) -> Command {
-    status_arguments(command).after_help("Afterwards, no server can be rolled back to an earlier release. It does not wait for the agents that `lictor troubles` names.")
+    status_arguments(command).after_help("Afterwards, no server can be rolled back to an earlier release.")
 }
 
 pub(crate) fn status(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
@@ -38,14 +36,7 @@ pub(crate) fn hold(matches: &ArgMatches, environment: &Environment) -> Result<Ou
 }
 
 pub(crate) fn finish(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
-    // Afterwards, the trouble is gone. A token that may not read it still finishes the upgrade.
-    let troubles: Vec<WireTrouble> = environment.client(matches)?.get("/v1/health/troubles", &[]).unwrap_or_default();
-    let delays = troubles.iter().filter(|trouble| trouble.condition == ConditionKind::UpgradeDelayed.name());
-    let stderr =
-        delays.map(|delay| format!("Warning: the servers may now refuse these agents, {}\n", delay.output)).collect();
-
-    let output = request(matches, environment, Method::PUT, &format!("{PATH}/finish"), "Error finishing the upgrade")?;
-    Ok(Output { stderr, ..output })
+    request(matches, environment, Method::PUT, &format!("{PATH}/finish"), "Error finishing the upgrade")
 }
 
 fn request(
@@ -95,9 +86,6 @@ fn progress(status: &UpgradeStatus) -> String {
             "the level rises to {next} in {}, or by `lictor operator upgrade finish`",
             format_duration(Duration::from_secs(seconds))
         ),
-        None if status.servers.iter().all(|server| server.level >= Some(next)) => {
-            "waits for the agents that `lictor troubles` names".to_owned()
-        }
         None => format!("waits until every server supports level {next}"),
     }
 }
@@ -110,16 +98,16 @@ mod tests {
     #[test]
     fn the_status_says_which_releases_can_run_and_what_happens_next() {
         let status = json!({
-            "FeatureLevel": 16, "SupportedLevel": 17, "EarlierReleases": ["0.3.0"], "Held": false, "RisesInSeconds": 7200,
-            "Servers": [{"ID": uuid::Uuid::nil(), "Name": "server1", "Alive": true, "Level": 17}],
+            "FeatureLevel": 17, "SupportedLevel": 18, "EarlierReleases": ["0.4.0"], "Held": false, "RisesInSeconds": 7200,
+            "Servers": [{"ID": uuid::Uuid::nil(), "Name": "server1", "Alive": true, "Level": 18}],
         });
         let expected = "\
-Feature level: 16
-Rollback:      servers can still run 0.3.0
-Upgrade:       the level rises to 17 in 2h0m0s, or by `lictor operator upgrade finish`
+Feature level: 17
+Rollback:      servers can still run 0.4.0
+Upgrade:       the level rises to 18 in 2h0m0s, or by `lictor operator upgrade finish`
 
 Server   Status  Highest Level
-server1  alive   17
+server1  alive   18
 ";
         assert_eq!(show(&serde_json::from_value(status).unwrap(), false), expected);
     }

@@ -8,7 +8,6 @@ use crate::server::reports::Reports;
 use crate::server::standing::Standing;
 use crate::server::voters::{Progress, VoterPlanner};
 use lictor_base::time::Instant;
-use lictor_catalog::command::CREDENTIALS_LEVEL;
 use lictor_catalog::model::{NodeName, ServerState};
 use lictor_catalog::{Autopilot, Command, Index, Store};
 use lictor_consensus::{Member as Voter, Members};
@@ -107,7 +106,7 @@ impl Role {
         let voters = status.members.voters.iter().map(|voter| voter.engine);
 
         electorate.set_level(replica.store().feature_level());
-        electorate.set_admission(self.needs_admission && replica.store().feature_level() >= CREDENTIALS_LEVEL);
+        electorate.set_admission(self.needs_admission);
         electorate.set_exempt(voters.filter(|engine| replica.is_responsive(*engine, now)).collect());
         let Some(target) = electorate.plan(now, &status.members, &self.servers, cluster, datacenter, &progress) else {
             return electorate.has_failed_voter().then_some(SHORT_PASS_INTERVAL);
@@ -124,7 +123,7 @@ impl Role {
         Some(SHORT_PASS_INTERVAL)
     }
 
-    /// Whether new servers need [`Self::admit_server`], once the cluster has the feature level for that.
+    /// Whether new servers need [`Self::admit_server`].
     pub(crate) const fn set_admission(&mut self, is_needed: bool) {
         self.needs_admission = is_needed;
     }

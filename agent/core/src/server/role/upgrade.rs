@@ -2,7 +2,6 @@
 //!
 //! Neither that wait nor a hold can be in the log, which the previous release must still read. Each server measures the
 //! time since its own start. A hold spreads by a tag, each server stores it, and it ends only when the level has risen.
-//! Another tag delays the rise for as long as a server knows agents that are not ready for it.
 //!
 //! Each new kind of log entry and each new disk format has a feature level, to which the leader raises the cluster
 //! after every server offers it. Until then, every data directory must open in the previous release.
@@ -13,7 +12,7 @@
 use super::Role;
 use crate::effect::Effect;
 use crate::server::standing::Standing;
-use crate::server::tags::{ClusterTags, DELAY_TAG, HOLD_TAG, ServerTags};
+use crate::server::tags::{ClusterTags, HOLD_TAG, ServerTags};
 use crate::upgrade::{LEVEL_MIN, PREVIOUS_RELEASE, ServerLevel, UpgradeStatus};
 use lictor_base::time::Instant;
 use lictor_catalog::command::FEATURE_LEVEL;
@@ -31,8 +30,6 @@ pub(super) struct Upgrade {
     stored_hold: Option<u32>,
     /// A delayed level that every server supports, and since when.
     offer: Option<(u32, Instant)>,
-    /// This server knows agents that the next level would refuse, or that run the previous release.
-    is_delayed: bool,
 }
 
 impl Role {
@@ -48,19 +45,13 @@ impl Role {
     }
 
     pub(crate) fn cluster_tags(&self) -> ClusterTags {
-        ClusterTags {
-            hold: self.upgrade.stored_hold,
-            is_delayed: self.upgrade.is_delayed,
-            predecessors: self.predecessors().to_vec(),
-        }
+        ClusterTags { hold: self.upgrade.stored_hold, predecessors: self.predecessors().to_vec() }
     }
 
     /// Whether [`Self::cluster_tags`] would equal `tags`. It is called in every turn, and so does not allocate.
     pub(crate) fn has_cluster_tags(&self, tags: &ClusterTags) -> bool {
-        let ClusterTags { hold, is_delayed, predecessors } = tags;
-        *hold == self.upgrade.stored_hold
-            && *is_delayed == self.upgrade.is_delayed
-            && predecessors == self.predecessors()
+        let ClusterTags { hold, predecessors } = tags;
+        *hold == self.upgrade.stored_hold && predecessors == self.predecessors()
     }
 
     fn predecessors(&self) -> &[Uuid] {
@@ -74,16 +65,6 @@ impl Role {
     /// The level above which a rise is delayed, unless this release has none.
     fn level_to_hold(&self) -> Option<u32> {
         Some(self.feature_level().max(self.config.level_min())).filter(|level| *level < FEATURE_LEVEL)
-    }
-
-    pub(crate) const fn delay_upgrade(&mut self, is_delayed: bool) {
-        self.upgrade.is_delayed = is_delayed;
-    }
-
-    /// Whether any live server delays the rise.
-    fn is_delayed(&self) -> bool {
-        let delays = |server: &Member| server.is_live() && server.tags.contains_key(DELAY_TAG);
-        self.upgrade.is_delayed || self.servers.iter().any(delays)
     }
 
     pub(super) fn begin_hold(&mut self) {
@@ -119,8 +100,7 @@ impl Role {
         }
         let common = self.server_levels().iter().map(|server| server.level).min().flatten();
         let offered = common.map(|level| level.min(FEATURE_LEVEL)).filter(|level| *level > current);
-        // The last agent that delays it may only be rebooting.
-        if self.is_delayed() || offered != self.upgrade.offer.map(|(level, _)| level) {
+        if offered != self.upgrade.offer.map(|(level, _)| level) {
             self.upgrade.offer = offered.map(|level| (level, now));
         }
     }
@@ -151,7 +131,7 @@ impl Role {
         let (level, since) = self.upgrade.offer?;
         match self.feature_level() {
             0 => Some((level, since)),
-            current if current >= level || self.upgrade.hold.is_some() || self.is_delayed() => None,
+            current if current >= level || self.upgrade.hold.is_some() => None,
             _ => Some((level, since + DELAY)),
         }
     }

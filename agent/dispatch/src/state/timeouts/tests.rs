@@ -1,9 +1,13 @@
 use super::*;
 use lictor_catalog::model::CheckDefinition;
-use lictor_catalog::shared_node::{InstanceChange, SharedNodeCommand};
+use lictor_catalog::shared_node::{CheckReplacement, InstanceChange, SharedNodeCommand};
 use lictor_catalog::{Command, Entry};
 
 const TTL: u64 = 10;
+
+fn definition_of(instance: Box<Service>, check: Check) -> InstanceChange {
+    InstanceChange::Define { instance, checks: vec![check], replacement: CheckReplacement::None }
+}
 
 /// A leader with the instances `a` and `b`, which pass, and are removed after a minute of failure.
 struct Leader {
@@ -17,7 +21,7 @@ impl Leader {
     fn new() -> Self {
         let view = View { leading: true, caught_up: true, lease_until: Some(Instant(u64::MAX)), ..View::default() };
         let mut leader = Self { view, timeouts: Timeouts::default(), now: Instant::BOOT, writes: 0 };
-        leader.apply(Command::FeatureLevel(16));
+        leader.apply(Command::FeatureLevel(lictor_catalog::command::FEATURE_LEVEL));
         for id in ["a", "b"] {
             let mut definition = CheckDefinition { deregister_after: Duration::from_secs(60), ..Default::default() };
             definition.set_extra([("TTL".to_owned(), (TTL * 1_000_000_000).into())].into_iter().collect());
@@ -25,7 +29,7 @@ impl Leader {
             let check =
                 Check { id: id.into(), service_id: id.into(), status: Status::Passing, definition, ..Check::default() };
             let instance = Box::new(Service { id: id.into(), ..Service::default() });
-            leader.change(InstanceChange::Register { instance, checks: vec![check], replaces_checks: false });
+            leader.change(definition_of(instance, check));
         }
         Self { writes: 0, ..leader }
     }
@@ -156,7 +160,7 @@ fn an_instance_without_heartbeats_is_no_evidence_that_they_arrive() {
     let check =
         Check { id: "c".into(), service_id: "c".into(), status: Status::Passing, definition, ..Check::default() };
     let instance = Box::new(Service { id: "c".into(), ..Service::default() });
-    leader.change(InstanceChange::Register { instance, checks: vec![check], replaces_checks: false });
+    leader.change(definition_of(instance, check));
     assert_eq!(leader.run(600, &[]), [Status::Critical, Status::Critical, Status::Passing]);
     assert_eq!(leader.run(120, &["a"]), [Status::Passing; 2]);
 }
@@ -171,7 +175,7 @@ fn another_service_is_a_witness_only_for_one_that_may_be_empty() {
         let check = Check::clone(leader.view.store.check(SHARED_NODE, "b").unwrap());
         leader.change(InstanceChange::Deregister("b".into()));
         let instance = Box::new(Service { id: "b".into(), ..Service::default() });
-        let change = InstanceChange::Register { instance, checks: vec![check], replaces_checks: false };
+        let change = definition_of(instance, check);
         leader.apply(Command::SharedNode(SharedNodeCommand::Change("job".into(), change)));
 
         assert_eq!(leader.run(300, &[]).len(), 2, "an outage removes nothing");
