@@ -5,7 +5,7 @@
 use super::handler::json;
 use super::properties::Property;
 use super::route::Route;
-use crate::call::{Call, Method, Reply};
+use crate::call::{Call, Reply};
 use lictor_base::boolean::parse_bool;
 use lictor_base::json::Object;
 use lictor_catalog::mesh::IntentionChange;
@@ -21,29 +21,40 @@ const SUBJECTS_MAX: usize = super::txn::OPS_MAX;
 /// Maximum length of a kind, a name or an ID, in bytes.
 const TEXT_MAX: usize = 512;
 
-/// The routes about one object: how their paths begin, its kind, and the fields with its name and its ID.
-const OBJECTS: [(&str, &str, &str, &str); 16] = [
-    ("/v1/acl/auth-method", "auth-method", "Name", "Name"),
-    ("/v1/acl/binding-rule", "binding-rule", "BindName", "ID"),
-    ("/v1/acl/bootstrap", "acl-token", "", "AccessorID"),
-    ("/v1/acl/invitation", "invitation", "Group", "ID"),
-    ("/v1/acl/login", "acl-token", "AuthMethod", "AccessorID"),
-    ("/v1/acl/policy", "acl-policy", "Name", "ID"),
-    ("/v1/acl/role", "acl-role", "Name", "ID"),
-    ("/v1/acl/token", "acl-token", "", "AccessorID"),
-    ("/v1/agent/check/", "check", "Name", "ID"),
-    ("/v1/agent/drain/service/", "drain", "", ""),
-    ("/v1/agent/maintenance", "maintenance", "", ""),
-    ("/v1/agent/service/maintenance/", "maintenance", "", ""),
-    ("/v1/agent/service/", "service", "Name", "ID"),
-    ("/v1/catalog/instances/", "service", "", ""),
-    ("/v1/query", "prepared-query", "Name", "ID"),
-    ("/v1/session/", "session", "Name", "ID"),
-];
+/// What the requests of a route change, and where they name it.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Target {
+    /// One object. The body has its name, and the path, the body or the response its ID. An empty field is absent.
+    Object {
+        kind: &'static str,
+        name_field: &'static str,
+        id_field: &'static str,
+    },
+    /// The key or prefix in the path.
+    Key,
+    /// The maintenance of the node or of an instance, which `?enable=false` deletes.
+    Maintenance,
+    Transaction,
+    Registration,
+    Deregistration,
+    /// The config entry in the body, or for a deletion in the path.
+    ConfigEntry,
+    /// The intention in the body, or that with the ID in the path.
+    Intention,
+    /// The intention between the services in the parameters.
+    ExactIntention,
+}
+
+impl Target {
+    /// An object with the fields `Name` and `ID`.
+    pub(super) const fn named(kind: &'static str) -> Self {
+        Self::Object { kind, name_field: "Name", id_field: "ID" }
+    }
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-enum Action {
+pub(super) enum Action {
     Write,
     Delete,
 }
@@ -80,54 +91,52 @@ impl Subjects {
         if route.only_reads() || route.has(Property::Routine) || route.has(Property::Report) {
             return None;
         }
-        let template = route.pattern.template();
-        let is_deletion = call.method == Method::Delete
-            || ["deregister", "destroy"].iter().any(|verb| template.contains(verb))
-            || (template.contains("maintenance") && call.params.get("enable").and_then(parse_bool) == Some(false));
-        let action = if is_deletion { Action::Delete } else { Action::Write };
-
         let mut subjects = Self::default();
-        if template.starts_with("/v1/kv/") {
-            let has_prefix = ["recurse", "sequence"].iter().any(|name| super::options::switch(call, name) == Ok(true));
-            subjects.add(action, if has_prefix { "key-prefix" } else { "key" }, id, "");
-            return Some(subjects);
-        }
+        let Some((action, target)) = route.change else { return Some(subjects) };
 
-        let body = json(call).unwrap_or_default();
-        match template {
-            "/v1/txn" => {
-                body.as_array().into_iter().flatten().for_each(|operation| subjects.add_operation(operation));
+        // Not computed in advance, since the body of a key is no JSON.
+        let body = || json(call).unwrap_or_default();
+        match target {
+            Target::Object { kind, name_field, id_field } => {
+                // A deletion ignores its body.
+                let body = if action == Action::Delete { Value::Null } else { body() };
+                let id = if id.is_empty() { text(&body, id_field) } else { id };
+                subjects.add(action, kind, text(&body, name_field), id);
+                subjects.id_field = Some(id_field);
+            }
+            Target::Key => {
+                let has_prefix =
+                    ["recurse", "sequence"].iter().any(|name| super::options::switch(call, name) == Ok(true));
+                subjects.add(action, if has_prefix { "key-prefix" } else { "key" }, id, "");
+            }
+            Target::Maintenance => {
+                let is_ended = call.params.get("enable").and_then(parse_bool) == Some(false);
+                subjects.add(if is_ended { Action::Delete } else { action }, "maintenance", "", id);
+            }
+            Target::Transaction => {
+                body().as_array().into_iter().flatten().for_each(|operation| subjects.add_operation(operation));
                 subjects.subjects.first()?;
             }
-            "/v1/catalog/register" => subjects.add_registration(&body),
-            "/v1/catalog/deregister" => subjects.add_deregistration(&body),
-            "/v1/config" => subjects.add(action, text(&body, "Kind"), text(&body, "Name"), ""),
-            "/v1/config/{entry}" => {
+            Target::Registration => subjects.add_registration(&body()),
+            Target::Deregistration => subjects.add_deregistration(&body()),
+            Target::ConfigEntry if action == Action::Delete => {
                 let (kind, name) = id.split_once('/').unwrap_or((id, ""));
                 subjects.add(action, kind, name, "");
             }
-            "/v1/connect/intentions/exact" => {
+            Target::ConfigEntry => {
+                let body = body();
+                subjects.add(action, text(&body, "Kind"), text(&body, "Name"), "");
+            }
+            Target::Intention => {
+                let body = body();
+                let name = intention(text(&body, "SourceName"), text(&body, "DestinationName"));
+                subjects.add(action, "intention", &name, id);
+                subjects.id_field = Some("ID");
+            }
+            Target::ExactIntention => {
                 let [source, destination] =
                     ["source", "destination"].map(|name| call.params.get(name).unwrap_or_default());
                 subjects.add(action, "intention", &intention(source, destination), "");
-            }
-            _ if template.starts_with("/v1/connect/intentions") => {
-                subjects.add(
-                    action,
-                    "intention",
-                    &intention(text(&body, "SourceName"), text(&body, "DestinationName")),
-                    id,
-                );
-                subjects.id_field = Some("ID");
-            }
-            _ => {
-                if let Some((_, kind, name, id_field)) = OBJECTS.iter().find(|(start, ..)| template.starts_with(start))
-                {
-                    // A deletion ignores its body.
-                    let body = if is_deletion { &Value::Null } else { &body };
-                    subjects.add(action, kind, text(body, name), if id.is_empty() { text(body, id_field) } else { id });
-                    subjects.id_field = Some(id_field);
-                }
             }
         }
         Some(subjects)

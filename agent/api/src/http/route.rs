@@ -2,6 +2,7 @@
 //! its documentation.
 
 use super::Handler;
+use super::audit::{Action, Target};
 use super::openapi::param::Param;
 use super::openapi::{Content, Doc, Other};
 use super::pattern::Pattern;
@@ -21,6 +22,8 @@ pub struct Route {
     pub body: Body,
     pub served_by: ServedBy,
     pub properties: &'static [Property],
+    /// What the audit log names as changed; `None` if the path says all, as for a reload.
+    pub(super) change: Option<(Action, Target)>,
     pub handler: Handler,
     pub doc: Doc,
 }
@@ -123,7 +126,8 @@ impl Entry {
     ) -> Route {
         let Self { method, pattern, permission, body, served_by, handler } = self;
         let doc = Doc { summary, params, body: None, body_required: false, answers, others: &[] };
-        Route { method, pattern: Pattern::new(pattern), permission, body, served_by, properties: &[], handler, doc }
+        let pattern = Pattern::new(pattern);
+        Route { method, pattern, permission, body, served_by, properties: &[], change: None, handler, doc }
     }
 }
 
@@ -147,6 +151,16 @@ impl Route {
     /// Sets how the request path treats it.
     pub(super) const fn with(self, properties: &'static [Property]) -> Self {
         Self { properties, ..self }
+    }
+
+    /// Sets what the audit log names as written.
+    pub(super) const fn audits_write(self, target: Target) -> Self {
+        Self { change: Some((Action::Write, target)), ..self }
+    }
+
+    /// Sets what the audit log names as deleted.
+    pub(super) const fn audits_deletion(self, target: Target) -> Self {
+        Self { change: Some((Action::Delete, target)), ..self }
     }
 
     /// Adds a required body.

@@ -4,6 +4,7 @@ use super::entries::{agent_put, catalog_write, get};
 use super::responses::{ACL_DISABLED, INVALID_REQUEST, NOT_FOUND, TRUE};
 use crate::call::Method;
 use crate::http::acl;
+use crate::http::audit::Target;
 use crate::http::openapi::acl::{
     AclQuestion, AgentTokenGiven, AuthMethodDefinition, BindingRuleDefinition, BootstrapRequest, LoginRequest,
     PolicyDefinition, RoleDefinition, TokenDefinition, Variables,
@@ -19,9 +20,17 @@ use crate::http::wire::{
 use lictor_catalog::acl::Resource;
 use std::collections::BTreeMap;
 
+const TOKEN: Target = Target::Object { kind: "acl-token", name_field: "", id_field: "AccessorID" };
+const LOGIN_TOKEN: Target = Target::Object { kind: "acl-token", name_field: "AuthMethod", id_field: "AccessorID" };
+const POLICY: Target = Target::named("acl-policy");
+const ROLE: Target = Target::named("acl-role");
+const AUTH_METHOD: Target = Target::Object { kind: "auth-method", name_field: "Name", id_field: "Name" };
+const BINDING_RULE: Target = Target::Object { kind: "binding-rule", name_field: "BindName", id_field: "ID" };
+
 pub(super) const BOOTSTRAP: &[Route] =
     &[catalog_write(Method::Put, "/v1/acl/bootstrap", Open, Body::Json, acl::tokens::bootstrap)
         .says("Creates the bootstrap token, which has all permissions", &[], one::<WireToken<'_>>())
+        .audits_write(TOKEN)
         .may_read(json::<Option<BootstrapRequest>>())
         .or(&[ACL_DISABLED, words(403, "ACLs are already bootstrapped."), INVALID_REQUEST])
         .with(&[CopiedWrite])];
@@ -29,6 +38,7 @@ pub(super) const BOOTSTRAP: &[Route] =
 pub(super) const ROUTES: &[Route] = &[
     catalog_write(Method::Post, "/v1/acl/login", Open, Body::Json, acl::login::login)
         .says("Exchanges an auth method's credential for a token", &[], one::<WireToken<'_>>())
+        .audits_write(LOGIN_TOKEN)
         .reads(json::<LoginRequest>())
         .or(&[ACL_DISABLED, words(403, "There is no such auth method, or its rules grant nothing."), INVALID_REQUEST])
         .with(&[CopiedWrite]),
@@ -46,6 +56,7 @@ pub(super) const ROUTES: &[Route] = &[
         .with(&[CopiedRead]),
     catalog_write(Method::Put, "/v1/acl/token", Write(Resource::Acl), Body::Json, acl::tokens::put)
         .says("Creates a token", &[], one::<WireToken<'_>>())
+        .audits_write(TOKEN)
         .reads(json::<TokenDefinition>())
         .or(&[ACL_DISABLED, INVALID_REQUEST])
         .with(&[CopiedWrite]),
@@ -55,15 +66,18 @@ pub(super) const ROUTES: &[Route] = &[
         .with(&[CopiedRead]),
     catalog_write(Method::Put, "/v1/acl/token/{id}", Write(Resource::Acl), Body::Json, acl::tokens::put)
         .says("Updates a token", &[], one::<WireToken<'_>>())
+        .audits_write(TOKEN)
         .reads(json::<TokenDefinition>())
         .or(&[ACL_DISABLED, INVALID_REQUEST])
         .with(&[CopiedWrite]),
     catalog_write(Method::Delete, "/v1/acl/token/{id}", Write(Resource::Acl), Body::None, acl::tokens::delete)
         .says("Deletes a token", &[], TRUE)
+        .audits_deletion(TOKEN)
         .or(&[ACL_DISABLED, NOT_FOUND, INVALID_REQUEST])
         .with(&[CopiedWrite]),
     catalog_write(Method::Put, "/v1/acl/token/{id}/clone", Write(Resource::Acl), Body::Json, acl::tokens::clone)
         .says("Creates a token with the permissions of another", &[], one::<WireToken<'_>>())
+        .audits_write(TOKEN)
         .reads(json::<TokenDefinition>())
         .or(&[ACL_DISABLED, INVALID_REQUEST])
         .with(&[CopiedWrite]),
@@ -73,6 +87,7 @@ pub(super) const ROUTES: &[Route] = &[
         .with(&[CopiedRead]),
     catalog_write(Method::Put, "/v1/acl/policy", Write(Resource::Acl), Body::Json, acl::policies::put)
         .says("Creates a policy", &[], one::<WirePolicy<'_>>())
+        .audits_write(POLICY)
         .reads(json::<PolicyDefinition>())
         .or(&[ACL_DISABLED, INVALID_REQUEST])
         .with(&[AtPrimary, CopiedWrite]),
@@ -86,11 +101,13 @@ pub(super) const ROUTES: &[Route] = &[
         .with(&[CopiedRead]),
     catalog_write(Method::Put, "/v1/acl/policy/{id}", Write(Resource::Acl), Body::Json, acl::policies::put)
         .says("Replaces a policy", &[], one::<WirePolicy<'_>>())
+        .audits_write(POLICY)
         .reads(json::<PolicyDefinition>())
         .or(&[ACL_DISABLED, INVALID_REQUEST])
         .with(&[AtPrimary, CopiedWrite]),
     catalog_write(Method::Delete, "/v1/acl/policy/{id}", Write(Resource::Acl), Body::None, acl::policies::delete)
         .says("Deletes a policy", &[], TRUE)
+        .audits_deletion(POLICY)
         .or(&[ACL_DISABLED, NOT_FOUND, INVALID_REQUEST])
         .with(&[AtPrimary, CopiedWrite]),
     get("/v1/acl/roles", Read(Resource::Acl), Catalog, acl::roles::list)
@@ -99,6 +116,7 @@ pub(super) const ROUTES: &[Route] = &[
         .with(&[CopiedRead]),
     catalog_write(Method::Put, "/v1/acl/role", Write(Resource::Acl), Body::Json, acl::roles::put)
         .says("Creates a role", &[], one::<WireRole<'_>>())
+        .audits_write(ROLE)
         .reads(json::<RoleDefinition>())
         .or(&[ACL_DISABLED, INVALID_REQUEST])
         .with(&[AtPrimary, CopiedWrite]),
@@ -112,11 +130,13 @@ pub(super) const ROUTES: &[Route] = &[
         .with(&[CopiedRead]),
     catalog_write(Method::Put, "/v1/acl/role/{id}", Write(Resource::Acl), Body::Json, acl::roles::put)
         .says("Replaces a role", &[], one::<WireRole<'_>>())
+        .audits_write(ROLE)
         .reads(json::<RoleDefinition>())
         .or(&[ACL_DISABLED, INVALID_REQUEST])
         .with(&[AtPrimary, CopiedWrite]),
     catalog_write(Method::Delete, "/v1/acl/role/{id}", Write(Resource::Acl), Body::None, acl::roles::delete)
         .says("Deletes a role", &[], TRUE)
+        .audits_deletion(ROLE)
         .or(&[ACL_DISABLED, NOT_FOUND])
         .with(&[AtPrimary, CopiedWrite]),
     get("/v1/acl/auth-methods", Read(Resource::Acl), Catalog, acl::methods::list)
@@ -125,6 +145,7 @@ pub(super) const ROUTES: &[Route] = &[
         .with(&[InConsul]),
     catalog_write(Method::Put, "/v1/acl/auth-method", Write(Resource::Acl), Body::Json, acl::methods::put)
         .says("Sets an auth method", &[], one::<WireMethod<'_>>())
+        .audits_write(AUTH_METHOD)
         .reads(json::<AuthMethodDefinition>())
         .or(&[ACL_DISABLED, INVALID_REQUEST])
         .with(&[InConsul]),
@@ -134,11 +155,13 @@ pub(super) const ROUTES: &[Route] = &[
         .with(&[InConsul]),
     catalog_write(Method::Put, "/v1/acl/auth-method/{name}", Write(Resource::Acl), Body::Json, acl::methods::put)
         .says("Sets the auth method of this name", &[], one::<WireMethod<'_>>())
+        .audits_write(AUTH_METHOD)
         .reads(json::<AuthMethodDefinition>())
         .or(&[ACL_DISABLED, INVALID_REQUEST])
         .with(&[InConsul]),
     catalog_write(Method::Delete, "/v1/acl/auth-method/{name}", Write(Resource::Acl), Body::None, acl::methods::delete)
         .says("Deletes an auth method, with its binding rules and the tokens of its logins", &[], TRUE)
+        .audits_deletion(AUTH_METHOD)
         .or(&[ACL_DISABLED, NOT_FOUND])
         .with(&[InConsul]),
     get("/v1/acl/binding-rules", Read(Resource::Acl), Catalog, acl::methods::list_rules)
@@ -147,6 +170,7 @@ pub(super) const ROUTES: &[Route] = &[
         .with(&[InConsul]),
     catalog_write(Method::Put, "/v1/acl/binding-rule", Write(Resource::Acl), Body::Json, acl::methods::put_rule)
         .says("Creates a binding rule", &[], one::<WireBinding<'_>>())
+        .audits_write(BINDING_RULE)
         .reads(json::<BindingRuleDefinition>())
         .or(&[ACL_DISABLED, INVALID_REQUEST])
         .with(&[InConsul]),
@@ -156,6 +180,7 @@ pub(super) const ROUTES: &[Route] = &[
         .with(&[InConsul]),
     catalog_write(Method::Put, "/v1/acl/binding-rule/{id}", Write(Resource::Acl), Body::Json, acl::methods::put_rule)
         .says("Replaces a binding rule", &[], one::<WireBinding<'_>>())
+        .audits_write(BINDING_RULE)
         .reads(json::<BindingRuleDefinition>())
         .or(&[ACL_DISABLED, INVALID_REQUEST])
         .with(&[InConsul]),
@@ -167,6 +192,7 @@ pub(super) const ROUTES: &[Route] = &[
         acl::methods::delete_rule,
     )
     .says("Deletes a binding rule", &[], TRUE)
+    .audits_deletion(BINDING_RULE)
     .or(&[ACL_DISABLED, NOT_FOUND])
     .with(&[InConsul]),
     get("/v1/acl/templated-policies", Read(Resource::Acl), Catalog, acl::templates::list)

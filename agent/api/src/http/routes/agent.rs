@@ -8,6 +8,7 @@ use super::responses::{
 use crate::call::{Method, Plan};
 use crate::http::agent::health::Fare;
 use crate::http::agent::identity::{Identity, Version};
+use crate::http::audit::Target;
 use crate::http::openapi::{PEM, TEXT, body, json, list, one, param, words};
 use crate::http::properties::Property::{AnyId, InstanceHealth, NeedsGossip, OneAgent, Registration, Routine};
 use crate::http::route::Permission::{Filtered, Open, Read, Write};
@@ -19,6 +20,8 @@ use lictor_catalog::acl::Resource;
 use lictor_core::order::Reloaded;
 use serde_json::Value;
 use std::collections::BTreeMap;
+
+const DRAIN: Target = Target::Object { kind: "drain", name_field: "", id_field: "" };
 
 pub(super) const NODE: &[Route] = &[
     get("/v1/agent/self", Read(Resource::Agent), Agent, agent::identity::show).says(
@@ -78,6 +81,7 @@ pub(super) const NODE: &[Route] = &[
         .with(&[NeedsGossip, OneAgent]),
     agent_put("/v1/agent/maintenance", Write(Resource::Node), Body::None, agent::maintenance::node)
         .says("Begins or ends maintenance of this node", &[param::MAINTENANCE], &[])
+        .audits_write(Target::Maintenance)
         .with(&[OneAgent]),
     agent_put("/v1/agent/drain/node", Write(Resource::Node), Body::None, agent::drain::node)
         .says("Drains this node", &[param::DRAIN], &[])
@@ -89,10 +93,12 @@ pub(super) const NODE: &[Route] = &[
         .with(&[OneAgent]),
     agent_put("/v1/agent/drain/service/{id}", Filtered, Body::None, agent::drain::service)
         .says("Drains a service of this agent", &[param::DRAIN], &[])
+        .audits_write(DRAIN)
         .or(&[NOT_FOUND, DRAIN_CONFLICT, DRAIN_FAILED])
         .with(&[OneAgent]),
     agent_delete("/v1/agent/drain/service/{id}", Filtered, agent::drain::undo_service)
         .says("Ends the drain of a service of this agent", &[], &[])
+        .audits_deletion(DRAIN)
         .or(&[NOT_FOUND, NOT_A_DRAIN])
         .with(&[OneAgent]),
 ];
@@ -107,15 +113,18 @@ pub(super) const SERVICES: &[Route] = &[
         .with(&[Registration]),
     agent_put("/v1/agent/service/register", Filtered, Body::Json, agent::services::register)
         .says("Registers a service of this agent, with its checks", &[param::REGISTER], &[])
+        .audits_write(Target::named("service"))
         .reads(json::<body::ServiceDefinition>())
         .or(&[REGISTRATION_FAILED])
         .with(&[Registration]),
     agent_put("/v1/agent/service/deregister/{id}", Filtered, Body::None, agent::services::deregister)
         .says("Removes a service of this agent", &[], &[])
+        .audits_deletion(Target::named("service"))
         .or(&[NOT_FOUND])
         .with(&[AnyId, Registration]),
     agent_put("/v1/agent/service/maintenance/{id}", Filtered, Body::None, agent::maintenance::service)
         .says("Begins or ends maintenance of a service of this agent", &[param::MAINTENANCE], &[])
+        .audits_write(Target::Maintenance)
         .or(&[NOT_FOUND])
         .with(&[Registration]),
     get("/v1/agent/checks", Filtered, Agent, agent::checks::list)
@@ -123,15 +132,18 @@ pub(super) const SERVICES: &[Route] = &[
         .with(&[Registration]),
     agent_put("/v1/agent/check/register", Filtered, Body::Json, agent::checks::register)
         .says("Registers a check of this agent", &[], &[])
+        .audits_write(Target::named("check"))
         .reads(json::<body::CheckDefinition>())
         .or(&[words(404, "There is no such service."), REGISTRATION_FAILED])
         .with(&[Registration]),
     agent_put("/v1/agent/check/deregister/{check}", Filtered, Body::None, agent::checks::deregister)
         .says("Removes a check of this agent", &[], &[])
+        .audits_deletion(Target::named("check"))
         .or(&[NOT_FOUND])
         .with(&[AnyId, Registration]),
     agent_put("/v1/agent/check/run/{check}", Filtered, Body::None, agent::checks::run)
         .says("Runs a check of this agent now, and responds when that is done; an addition to Consul's API", &[], &[])
+        .audits_write(Target::named("check"))
         .or(&[NOT_FOUND, words(500, "The check is of a type that cannot be run, such as TTL or alias.")])
         .with(&[OneAgent]),
     get("/v1/agent/check/endpoint/{check}", Filtered, Agent, agent::checks::endpoint)

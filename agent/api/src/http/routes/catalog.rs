@@ -3,6 +3,7 @@
 use super::entries::{catalog_write, get};
 use super::responses::{INVALID_REQUEST, NOT_FOUND, TRUE};
 use crate::call::Method;
+use crate::http::audit::Target;
 use crate::http::openapi::mesh::Document;
 use crate::http::openapi::{body, json, list, one, param, words};
 use crate::http::properties::Property::{
@@ -70,11 +71,13 @@ pub(super) const READS: &[Route] = &[
 pub(super) const WRITES: &[Route] = &[
     catalog_write(Method::Put, "/v1/catalog/register", Filtered, Body::Json, catalog::register)
         .says("Registers a node, a service on it and checks", &[param::DATACENTER], TRUE)
+        .audits_write(Target::Registration)
         .reads(json::<body::Registration>())
         .or(&[INVALID_REQUEST])
         .with(&[Urgent, ChangesDns, DcInBody, IgnoresDc]),
     catalog_write(Method::Put, "/v1/catalog/deregister", Filtered, Body::Json, catalog::deregister)
         .says("Removes a service, a check or a whole node from the catalog", &[param::DATACENTER], TRUE)
+        .audits_deletion(Target::Deregistration)
         .reads(json::<body::Deregistration>())
         .or(&[INVALID_REQUEST])
         .with(&[Urgent, ChangesDns, DcInBody, IgnoresDc]),
@@ -84,6 +87,7 @@ pub(super) const WRITES: &[Route] = &[
             &[param::DATACENTER, param::INSTANCE_NODE],
             TRUE,
         )
+        .audits_deletion(Target::named("service"))
         .or(&[
             NOT_FOUND,
             words(409, "The instance would be registered again, for example from a file; the body says why."),

@@ -3,6 +3,7 @@
 use super::entries::{catalog_write, get};
 use super::responses::{INVALID_REQUEST, NOT_FOUND, ROLLED_BACK, STALE_SEQUENCER, TRUE};
 use crate::call::Method;
+use crate::http::audit::Target;
 use crate::http::openapi::{BYTES, TEXT, body, json, list, one, param};
 use crate::http::properties::Property::{ChangesDns, CreatesSession, InConsul, NoIndex, Repeatable, Routine, Urgent};
 use crate::http::route::Permission::Filtered;
@@ -22,11 +23,13 @@ pub(super) const KEYS: &[Route] = &[
             &[param::KEY_PUT],
             one::<body::Written>(),
         )
+        .audits_write(Target::Key)
         .may_read(BYTES)
         .or(&[STALE_SEQUENCER, INVALID_REQUEST])
         .with(&[InConsul]),
     catalog_write(Method::Delete, "/v1/kv/{key}", Filtered, Body::None, kv::delete)
         .says("Deletes a key, or all keys with this prefix", &[param::KEY_DELETE], TRUE)
+        .audits_deletion(Target::Key)
         .or(&[STALE_SEQUENCER])
         .with(&[InConsul]),
     get("/v1/lock/sequencer/{key}", Filtered, Catalog, lock::sequencer)
@@ -42,11 +45,13 @@ pub(super) const KEYS: &[Route] = &[
 pub(super) const SESSIONS: &[Route] = &[
     catalog_write(Method::Put, "/v1/session/create", Filtered, Body::Json, session::create)
         .says("Creates a session, which can hold locks", &[param::DATACENTER], one::<WireId>())
+        .audits_write(Target::named("session"))
         .may_read(json::<Option<body::SessionRequest>>())
         .or(&[INVALID_REQUEST])
         .with(&[Urgent, InConsul, CreatesSession]),
     catalog_write(Method::Put, "/v1/session/destroy/{session}", Filtered, Body::None, session::destroy)
         .says("Ends a session; also succeeds for an unknown one", &[param::DATACENTER], TRUE)
+        .audits_deletion(Target::named("session"))
         .with(&[Urgent, InConsul]),
     catalog_write(Method::Put, "/v1/session/renew/{session}", Filtered, Body::None, session::renew)
         .says("Renews a session for its TTL", &[param::DATACENTER], list::<WireSession<'_>>())
@@ -66,6 +71,7 @@ pub(super) const SESSIONS: &[Route] = &[
 pub(super) const TRANSACTIONS: &[Route] =
     &[catalog_write(Method::Put, "/v1/txn", Filtered, Body::Transaction, txn::put)
         .says("Applies several operations, all or none", &[param::CONSISTENCY, param::FENCE], one::<WireTxn<'_>>())
+        .audits_write(Target::Transaction)
         .reads(json::<Vec<body::Operation>>())
         .or(&[ROLLED_BACK])
         .with(&[ChangesDns])];

@@ -3,6 +3,7 @@
 use super::entries::{catalog_write, get};
 use super::responses::{BAD_PARAMETER, EMPTY_LIST, INVALID_REQUEST, NOT_FOUND, TRUE};
 use crate::call::Method;
+use crate::http::audit::Target;
 use crate::http::mesh::intentions;
 use crate::http::openapi::mesh::{
     ChainOverrides, ConfigEntries, ConfigEntry, DiscoveryChain, Document, EntryDeletion, Intention,
@@ -37,6 +38,7 @@ pub(super) const CONFIG: &[Route] = &[
         .with(&[OnlyReads, ServerCache, MeshCache]),
     catalog_write(Method::Put, "/v1/config", Filtered, Body::Json, mesh::entries::write)
         .says("Creates or replaces a config entry", &[param::DATACENTER, param::ENTRY_CAS], TRUE)
+        .audits_write(Target::ConfigEntry)
         .reads(json::<ConfigEntry>())
         .or(&[INVALID_REQUEST])
         .with(&[IgnoresDc, AtPrimary, CopiedWrite]),
@@ -46,6 +48,7 @@ pub(super) const CONFIG: &[Route] = &[
         .with(&[CopiedRead]),
     catalog_write(Method::Delete, "/v1/config/{entry}", Filtered, Body::None, mesh::entries::delete)
         .says("Deletes a config entry", &[param::DATACENTER, param::ENTRY_CAS], one::<EntryDeletion>())
+        .audits_deletion(Target::ConfigEntry)
         .or(&[NOT_FOUND, INVALID_REQUEST])
         .with(&[IgnoresDc, AtPrimary, CopiedWrite]),
     get("/v1/connect/intentions", Filtered, Catalog, intentions::list)
@@ -53,6 +56,7 @@ pub(super) const CONFIG: &[Route] = &[
         .with(&[ServerCache, CopiedRead]),
     catalog_write(Method::Post, "/v1/connect/intentions", Filtered, Body::Json, intentions::create)
         .says("Creates an intention with an ID", &[param::DATACENTER], one::<WireId>())
+        .audits_write(Target::Intention)
         .reads(json::<Intention>())
         .or(&[INVALID_REQUEST])
         .with(&[IgnoresDc, AtPrimary, CopiedWrite]),
@@ -62,11 +66,13 @@ pub(super) const CONFIG: &[Route] = &[
         .with(&[ServerCache, CopiedRead]),
     catalog_write(Method::Put, "/v1/connect/intentions/exact", Filtered, Body::Json, intentions::put)
         .says("Creates or replaces an intention", &[param::DATACENTER, param::INTENTION_CHECK], TRUE)
+        .audits_write(Target::ExactIntention)
         .reads(json::<Intention>())
         .or(&[INVALID_REQUEST])
         .with(&[IgnoresDc, AtPrimary, CopiedWrite]),
     catalog_write(Method::Delete, "/v1/connect/intentions/exact", Filtered, Body::None, intentions::delete)
         .says("Deletes an intention", &[param::DATACENTER, param::INTENTION_CHECK], TRUE)
+        .audits_deletion(Target::ExactIntention)
         .or(&[BAD_PARAMETER])
         .with(&[IgnoresDc, AtPrimary, CopiedWrite]),
     get("/v1/connect/intentions/match", Filtered, Catalog, intentions::matched)
@@ -87,11 +93,13 @@ pub(super) const CONFIG: &[Route] = &[
         .with(&[ServerCache, CopiedRead]),
     catalog_write(Method::Put, "/v1/connect/intentions/{intention}", Filtered, Body::Json, intentions::update)
         .says("Replaces the intention with this ID", &[param::DATACENTER], one::<WireId>())
+        .audits_write(Target::Intention)
         .reads(json::<Intention>())
         .or(&[INVALID_REQUEST])
         .with(&[IgnoresDc, AtPrimary, CopiedWrite]),
     catalog_write(Method::Delete, "/v1/connect/intentions/{intention}", Filtered, Body::None, intentions::delete_by_id)
         .says("Deletes the intention with this ID", &[param::DATACENTER], TRUE)
+        .audits_deletion(Target::Intention)
         .or(&[INVALID_REQUEST])
         .with(&[IgnoresDc, AtPrimary, CopiedWrite]),
     get("/v1/internal/central-defaults/{service}", Read(Resource::Service), Catalog, mesh::defaults).says(

@@ -3,6 +3,7 @@
 use super::entries::{catalog_write, get};
 use super::responses::{INVALID_REQUEST, NOT_FOUND};
 use crate::call::Method;
+use crate::http::audit::Target;
 use crate::http::openapi::{body, json, list, one, param};
 use crate::http::prepared;
 use crate::http::properties::Property::{
@@ -13,9 +14,12 @@ use crate::http::route::ServedBy::Catalog;
 use crate::http::route::{Body, Route};
 use crate::http::wire::{WireExecuted, WireExplained, WireId, WireQuery, WithQueryMeta};
 
+const PREPARED_QUERY: Target = Target::named("prepared-query");
+
 pub(super) const ROUTES: &[Route] = &[
     catalog_write(Method::Post, "/v1/query", Filtered, Body::Json, prepared::create)
         .says("Creates a prepared query", &[param::DATACENTER], one::<WireId>())
+        .audits_write(PREPARED_QUERY)
         .reads(json::<body::QueryDefinition>())
         .or(&[INVALID_REQUEST])
         .with(&[ChangesDns, CopiedWrite]),
@@ -28,11 +32,13 @@ pub(super) const ROUTES: &[Route] = &[
         .with(&[Failover, ServerCache, CopiedRead]),
     catalog_write(Method::Put, "/v1/query/{query}", Filtered, Body::Json, prepared::update)
         .says("Replaces a prepared query", &[param::DATACENTER], &[])
+        .audits_write(PREPARED_QUERY)
         .reads(json::<body::QueryDefinition>())
         .or(&[INVALID_REQUEST])
         .with(&[ChangesDns, CopiedWrite]),
     catalog_write(Method::Delete, "/v1/query/{query}", Filtered, Body::None, prepared::delete)
         .says("Deletes a prepared query", &[param::DATACENTER], &[])
+        .audits_deletion(PREPARED_QUERY)
         .or(&[INVALID_REQUEST])
         .with(&[ChangesDns, CopiedWrite]),
     get("/v1/query/{id}/execute", Filtered, Catalog, prepared::execute)
