@@ -13,7 +13,6 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-const LOG: &str = "lictor_agent::runtime";
 const EVENT_DURATION: Duration = Duration::from_secs(60);
 
 /// The kinds that, when critical, can keep a live member from writing to the catalog.
@@ -162,11 +161,11 @@ impl Conditions {
         for Active { kind, condition, .. } in &active {
             if !logged.iter().any(|old| old.condition == *condition) {
                 let [detail, remedy] = [&condition.detail, kind.remedy()].map(|text| text.trim_end_matches('.'));
-                tracing::warn!(target: LOG, condition = kind.name(), "{}: {detail}. {remedy}", kind.title());
+                tracing::warn!(condition = kind.name(), "{}: {detail}. {remedy}", kind.title());
             }
         }
         for Active { kind, .. } in logged.iter().filter(|old| !active.iter().any(|new| new.kind == old.kind)) {
-            tracing::info!(target: LOG, condition = kind.name(), "resolved: {}", kind.title());
+            tracing::info!(condition = kind.name(), "resolved: {}", kind.title());
         }
         *logged = active;
     }

@@ -41,9 +41,6 @@ const PENDING_MAX: usize = 1024;
 /// Maximum time that a drain waits for the servers' decision: enough for an earlier push and its own to wait for a leader.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Log lines about services and checks are those of [`lictor_local`].
-const LOG_TARGET: &str = "lictor_agent::local";
-
 type Rows = (Arc<BTreeMap<ServiceId, Arc<Service>>>, Arc<BTreeMap<CheckId, Arc<Check>>>);
 
 /// A request whose change is being written to disk.
@@ -155,7 +152,7 @@ impl LocalRegistry {
     /// Applies the services and checks of the configuration files.
     fn define(&mut self, now: Instant, services: Vec<ServiceSpec>, checks: Vec<CheckSpec>) {
         for (check, refused) in self.local.define(now, services, checks, &mut self.local_effects) {
-            tracing::error!(target: LOG_TARGET, "check {:?} of the configuration is left out: {refused}", &*check);
+            tracing::error!("check {:?} of the configuration is left out: {refused}", &*check);
         }
     }
 
@@ -512,7 +509,7 @@ impl LocalRegistry {
                 LocalEffect::Start { run, check: _, probe } => effects.push(Effect::Probe { run, probe }),
                 LocalEffect::Stop(run) => effects.push(Effect::StopProbe { run }),
                 LocalEffect::Changed => self.changed = true,
-                LocalEffect::Warn(text) => tracing::warn!(target: LOG_TARGET, "{text}"),
+                LocalEffect::Warn(text) => tracing::warn!("{text}"),
             }
         }
 
@@ -551,8 +548,8 @@ impl LocalRegistry {
                     effects.push(Effect::Push { ticket, command, credential });
                 }
                 SyncEffect::Told(after) => effects.push(Effect::Told { after }),
-                SyncEffect::Info(text) => tracing::info!(target: LOG_TARGET, "{text}"),
-                SyncEffect::Warn(text) => tracing::warn!(target: LOG_TARGET, "{text}"),
+                SyncEffect::Info(text) => tracing::info!("{text}"),
+                SyncEffect::Warn(text) => tracing::warn!("{text}"),
             }
         }
         changed || has_new_coordinate

@@ -32,7 +32,6 @@ const DATACENTERS_MAX: usize = 256;
 /// The ticket of joins that the pool makes by itself. Those of requests count up from 1.
 const OWN_JOIN: Ticket = Ticket::MAX;
 const JOIN_INTERVAL: Duration = Duration::from_secs(30);
-const LOG_TARGET: &str = "lictor_core::agent";
 
 /// Whether this member of the LAN is a server in a WAN pool.
 pub fn has_pool(member: &Member) -> bool {
@@ -218,7 +217,7 @@ impl WanPool {
                 Output::Event(MemberEvent::Reaped(server))
                     if server.status == MemberStatus::Dead && self.is_remote(&server) =>
                 {
-                    tracing::info!(target: LOG_TARGET, "WAN member {} has failed for longer than reconnect_timeout_wan", server.name);
+                    tracing::info!("WAN member {} has failed for longer than reconnect_timeout_wan", server.name);
                     self.remembered.push(server);
                     changed = true;
                 }
@@ -287,16 +286,16 @@ impl WanPool {
             Output::Event(MemberEvent::Left(member)) => ("left", member),
             Output::Event(MemberEvent::Failed(member)) => ("failed", member),
             Output::JoinWaits { to, reason, .. } => {
-                return tracing::warn!(target: LOG_TARGET, "{to} does not admit this server to the WAN yet: {reason}");
+                return tracing::warn!("{to} does not admit this server to the WAN yet: {reason}");
             }
             Output::Conflict { name, first, second } => {
-                return tracing::warn!(target: LOG_TARGET, "{name:?} is the name of two servers in the WAN, at {first} and {second}");
+                return tracing::warn!("{name:?} is the name of two servers in the WAN, at {first} and {second}");
             }
             _ => return,
         };
         // The LAN reports this datacenter's servers.
         if self.is_remote(&member) {
-            tracing::info!(target: LOG_TARGET, "WAN member {} at {} {word}", member.name, member.address);
+            tracing::info!("WAN member {} at {} {word}", member.name, member.address);
         }
     }
 }

@@ -53,7 +53,7 @@ async fn end_sessions<H: Host>(host: &H) -> Option<()> {
     match submit(host, command, Submitter::Token(&token), || {}).await {
         PushResult::Applied(Outcome::Refused(refusal)) => {
             let reason = lictor_api::http::refusal::text(&refusal);
-            tracing::warn!(target: "lictor_agent::runtime", "the sessions from before the machine's reboot are not ended: {reason}");
+            tracing::warn!("the sessions from before the machine's reboot are not ended: {reason}");
             Some(())
         }
         PushResult::Applied(_) => Some(()),

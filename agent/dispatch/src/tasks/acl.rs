@@ -2,7 +2,7 @@
 //! secondary datacenter leaves global tokens to its primary.
 
 use super::machines::Absences;
-use super::{LOG, date, leader};
+use super::{date, leader};
 use crate::authorize::dns_grants;
 use crate::forward::CALL_TIMEOUT;
 use crate::host::{Host, sleep};
@@ -126,10 +126,10 @@ fn missing_row(resolver: &TokenResolver, store: &Store, now_ms: u64) -> Option<A
             return None;
         }
         if store.has_deleted_token(&digest) {
-            tracing::info!(target: LOG, "the token in acl.tokens.{setting} was deleted, and is not created again");
+            tracing::info!("the token in acl.tokens.{setting} was deleted, and is not created again");
             return None;
         }
-        tracing::info!(target: LOG, "creating the token in acl.tokens.{setting}");
+        tracing::info!("creating the token in acl.tokens.{setting}");
         let description = description.to_owned();
         Some(Arc::new(Token { secret: secret.clone(), description, grants, created_ms: now_ms, ..Token::default() }))
     };

@@ -1,6 +1,6 @@
 //! The servers' work for the cluster's CA. A restore can remove or replace its root at any time.
 
-use super::{LOG, date, leader};
+use super::{date, leader};
 use crate::forward::CALL_TIMEOUT;
 use crate::host::{Host, sleep};
 use crate::wan;
@@ -31,8 +31,7 @@ pub async fn maintain<H: Host, E: Display>(
         if let Some(root) = view.store.authority() {
             return record_settings(&view.store, root, settings).map(Command::Mesh);
         }
-        let root =
-            generate().inspect_err(|error| tracing::error!(target: LOG, "no root certificate can be made: {error}"));
+        let root = generate().inspect_err(|error| tracing::error!("no root certificate can be made: {error}"));
         Some(Command::Authority(Box::new(root.ok()?)))
     });
     let expire = async {
@@ -81,7 +80,7 @@ async fn expiry<H: Host>(host: &H, settings: Option<&CaSettings>) -> Option<Mesh
     // If this fails, the condition `mesh-root` keeps reporting the root.
     let successor = rotation::renewal(root, now_ms).ok()?;
     let state = if root.is_valid_at(now_ms) { "expires soon" } else { "is not valid at this date" };
-    tracing::warn!(target: LOG, "replacing the root of the mesh, which {state}");
+    tracing::warn!("replacing the root of the mesh, which {state}");
 
     let update = CaUpdate {
         signing: root.signing.clone(),
@@ -129,7 +128,7 @@ pub async fn trust_roots<H: Host, E: Display>(host: &H, trust: impl Fn(&[&Author
             match trust(&roots) {
                 Ok(()) => trusted = roots.iter().map(|root| root.id.clone()).collect(),
                 Err(error) => {
-                    tracing::error!(target: LOG, "agents with certificates of this cluster are not trusted: {error}");
+                    tracing::error!("agents with certificates of this cluster are not trusted: {error}");
                 }
             }
         }

@@ -13,7 +13,7 @@ use self::auth_methods::expiring_token;
 use self::schedule::Schedule;
 use self::versions::outdated_agents;
 use super::announcement::Announcement;
-use super::{LOG, date};
+use super::date;
 use crate::authorize;
 use crate::forward::status;
 use crate::host::{Host, sleep};
@@ -352,7 +352,7 @@ async fn report<H: Host>(host: &H, conditions: &Conditions, stored: Digest) -> O
     match sync::submit(host, command, Submitter::Token(&token), || {}).await {
         PushResult::Applied(Outcome::Done) => Some(digest),
         refused => {
-            tracing::debug!(target: LOG, "the agent's conditions were not reported: {refused:?}");
+            tracing::debug!("the agent's conditions were not reported: {refused:?}");
             None
         }
     }

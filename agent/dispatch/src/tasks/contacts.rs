@@ -1,7 +1,6 @@
 //! The leader collects when agents have last talked to any server: those without gossip, and those that the brake on mass
 //! failures doubts. It also passes its suspects to the other servers, one of which will be its successor.
 
-use super::LOG;
 use crate::host::Host;
 use crate::servers::Link;
 use crate::state::State;
@@ -82,7 +81,7 @@ async fn report_silence<H: Host>(host: &H, state: &State) {
             if let Some(server) = &missing
                 && failures.is_multiple_of(WARN_EVERY)
             {
-                tracing::warn!(target: LOG, "no agent without gossip can fail, since {server} does not report its contacts");
+                tracing::warn!("no agent without gossip can fail, since {server} does not report its contacts");
             }
 
             let contacts = nodes.into_iter().zip(ids.iter().map(|id| contacts.get(id).copied())).collect();

@@ -1,7 +1,6 @@
 //! Keeps this agent's credentials for the server port in use: a new server's token, and the gossip keys of an agent
 //! without gossip.
 
-use super::LOG;
 use crate::forward::{self, CALL_TIMEOUT};
 use crate::host::{Host, sleep};
 use crate::servers::state::READ_TIMEOUT;
@@ -37,7 +36,7 @@ pub async fn request_admission<H: Host>(host: &H) {
         if let Some(reason) = &refusal
             && refusal != logged
         {
-            tracing::warn!(target: LOG, "the leader does not add this server: {reason}");
+            tracing::warn!("the leader does not add this server: {reason}");
             logged = refusal;
         }
         host.pause(backoff.delay(&mut host.rng()), leadership).await;
@@ -77,13 +76,13 @@ pub async fn follow_keys<H: Host>(host: &H) {
                 is_refused = false;
                 let Some(keys) = keys else { continue };
                 host.act(AgentAction::AdoptKeys(keys), host.now() + CALL_TIMEOUT).await;
-                tracing::info!(target: LOG, "the gossip keys have changed, and this agent has taken the servers'");
+                tracing::info!("the gossip keys have changed, and this agent has taken the servers'");
             }
             Err(RpcError::Denied(reason)) if !is_refused => {
                 is_refused = true;
-                tracing::warn!(target: LOG, "the gossip keys are not followed: {reason}");
+                tracing::warn!("the gossip keys are not followed: {reason}");
             }
-            Err(error) => tracing::debug!(target: LOG, "the gossip keys are not followed: {error}"),
+            Err(error) => tracing::debug!("the gossip keys are not followed: {error}"),
         }
         sleep(host, forward::retry_delay(host, backoff.delay(&mut host.rng()))).await;
     }

@@ -45,7 +45,7 @@ pub(crate) async fn hand_over_if_wrong<H: Host>(host: &H) -> bool {
     let is_wrong = host.view().leading
         && confirmed_ms(host).await.is_some_and(|date| date.abs_diff(host.unix_ms()) > 2 * TOLERANCE_MS);
     if is_wrong {
-        tracing::warn!(target: super::LOG, "handing over leadership: this server's date differs from that of the others");
+        tracing::warn!("handing over leadership: this server's date differs from that of the others");
         crate::forward::hand_over(host).await;
     }
     is_wrong

@@ -1,7 +1,6 @@
 //! Records which services this node looks up, over DNS and HTTP, and reports them to the catalog as its dependencies.
 //! A look-up is attributed when it happens, so that it never passes to a service that is registered later.
 
-use super::LOG;
 use super::misses::{DELAY, Misses, OBSERVER_DELAY};
 use super::outages;
 use crate::authorize::identify_locally;
@@ -295,7 +294,7 @@ async fn report_lookups<H: Host>(host: &H, dependencies: &Dependencies) {
             PushResult::Applied(Outcome::Done) => backoff = RETRY,
             // The node is not in the catalog yet, or there is no leader.
             refused => {
-                tracing::debug!(target: LOG, "service dependencies were not reported: {refused:?}");
+                tracing::debug!("service dependencies were not reported: {refused:?}");
                 dependencies.resend(host.now());
                 sleep(host, retry_delay(host, backoff.delay(&mut host.rng()))).await;
             }

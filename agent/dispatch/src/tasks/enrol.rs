@@ -1,6 +1,5 @@
 //! When a client agent requests its settings and its certificate from the servers, and how it retries.
 
-use super::LOG;
 use super::reenrol::{AgentInvitation, Reenrolment};
 use crate::host::{Host, sleep, unless};
 use crate::servers::gossip;
@@ -61,7 +60,7 @@ impl Retry {
     /// Notes a failure, and returns the delay before the next attempt.
     pub fn failed(&mut self, problem: &str) -> Duration {
         if self.attempts.is_multiple_of(LOG_EVERY) {
-            tracing::warn!(target: LOG, "{}: {problem}", self.subject);
+            tracing::warn!("{}: {problem}", self.subject);
         }
         self.attempts = self.attempts.wrapping_add(1);
         self.backoff.delay(&mut self.rng)
@@ -69,7 +68,7 @@ impl Retry {
 
     /// As [`Self::failed`], if a server has refused the request.
     pub fn refused(&mut self, reason: &str) -> Duration {
-        tracing::warn!(target: LOG, "{}: {reason}", self.subject);
+        tracing::warn!("{}: {reason}", self.subject);
         self.refusal_backoff.delay(&mut self.rng)
     }
 }

@@ -15,8 +15,6 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// Operators filter these lines by the module `agent.forward`.
-const LOG: &str = "lictor_api::forward::join";
 /// The first delay after the start. Delays are stretched in a large pool, and double up to `retry_interval`.
 pub(crate) const FIRST_DELAY: Duration = Duration::from_millis(100);
 /// A change of the servers ends a wait at once, so a short `retry_interval` needs no faster polling.
@@ -81,7 +79,7 @@ async fn maintain<H: Host, P: Pool>(host: &H, mut pool: P, interval: Duration, r
                 {
                     return problem;
                 }
-                tracing::warn!(target: LOG, "{}join failed, trying again in {delay:.1?}: {problem}", P::PREFIX);
+                tracing::warn!("{}join failed, trying again in {delay:.1?}: {problem}", P::PREFIX);
             }
             unless(until(host, interval, || !pool.needs_attempt()), sleep(host, next.since(host.now()))).await;
         }
@@ -111,7 +109,7 @@ pub(crate) async fn request<H: Host>(host: &H, join: AgentAction) -> Result<usiz
 
 fn log_success(pool: &str, count: usize, names: &[String]) {
     let names: Vec<_> = names.iter().map(|name| redact::join_entry(name)).collect();
-    tracing::info!(target: LOG, "joined the {pool} through {count} of {names:?}");
+    tracing::info!("joined the {pool} through {count} of {names:?}");
 }
 
 /// Keeps the agent in its cluster. `remembered`: the members of its last run. `ready` is called when an address has
@@ -202,7 +200,7 @@ impl<H: Host, F: FnOnce()> Lan<'_, H, F> {
         if !addresses.is_empty()
             && let Err(problem) = request(self.host, AgentAction::Rejoin(addresses)).await
         {
-            tracing::debug!(target: LOG, "{description} were not joined: {problem}");
+            tracing::debug!("{description} were not joined: {problem}");
         }
     }
 
@@ -296,7 +294,7 @@ impl<H: Host, F: FnOnce() + Send + Sync> Pool for Lan<'_, H, F> {
 pub async fn run_wan<H: Host>(host: &H, config: &WanConfig) {
     let pool = Wan { host, names: &config.join, has_joined: false };
     let problem = maintain(host, pool, config.retry_interval, config.retry_max).await;
-    tracing::error!(target: LOG, "the WAN is not joined, after {} tries: {problem}", config.retry_max);
+    tracing::error!("the WAN is not joined, after {} tries: {problem}", config.retry_max);
 }
 
 struct Wan<'a, H> {

@@ -1,6 +1,6 @@
 //! Writes the entries of `config_entries.bootstrap`.
 
-use super::{LOG, leader};
+use super::leader;
 use crate::forward::CALL_TIMEOUT;
 use crate::host::Host;
 use crate::wan;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// secondary datacenter has those of its primary instead.
 pub async fn bootstrap<H: Host>(host: &H, entries: Vec<ConfigEntry>) {
     let report = |entry: &ConfigEntry, cause: &str| {
-        tracing::error!(target: LOG, "config_entries.bootstrap: {}/{} is not written: {cause}", entry.kind(), entry.name());
+        tracing::error!("config_entries.bootstrap: {}/{} is not written: {cause}", entry.kind(), entry.name());
     };
     let prepared = |mut entry| match prepare(&mut entry) {
         Ok(()) => Some(Arc::new(entry)),

@@ -132,6 +132,3 @@ impl Task {
         tasks.into_iter().filter_map(|(task, applies)| applies.then_some(task))
     }
 }
-
-/// The log target of all tasks. Operators filter their lines by the module `agent.runtime`.
-pub(crate) const LOG: &str = "lictor_agent::runtime";

@@ -1,6 +1,5 @@
 //! A running agent whose token the servers refuse presents its invitation, and switches to the new credentials.
 
-use super::LOG;
 use super::enrol::first_response;
 use crate::forward::CALL_TIMEOUT;
 use crate::host::Host;
@@ -94,7 +93,7 @@ impl Reenrolment {
         self.next_attempt = host.now() + self.backoff.delay(&mut host.rng());
         match &result {
             Ok(change) => {
-                tracing::info!(target: LOG, "enrolled again, since the servers refused the agent's token");
+                tracing::info!("enrolled again, since the servers refused the agent's token");
                 change.switch_tokens(host);
                 change.rejoin(host).await;
                 self.has_succeeded = true;
@@ -102,7 +101,7 @@ impl Reenrolment {
             Err(failures) => {
                 let problem = failures.to_string();
                 if problem != self.last_problem {
-                    tracing::warn!(target: LOG, "the agent cannot enrol again: {problem}");
+                    tracing::warn!("the agent cannot enrol again: {problem}");
                     self.last_problem = problem;
                 }
             }

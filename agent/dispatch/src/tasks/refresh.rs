@@ -1,7 +1,7 @@
 //! Catches up on gossip keys and CAs that have changed while the agent was away.
 
 use super::enrol::{ServerFailures, first_response};
-use super::{LOG, join};
+use super::join;
 use crate::forward::{self, CALL_TIMEOUT};
 use crate::host::{Host, sleep, with_timeout};
 use crate::servers::{self, gossip};
@@ -55,7 +55,7 @@ pub async fn run<H: Host>(host: &H, client: &impl RefreshClient) {
             }
             // The task that joins gossip reports the same servers' failures.
             if let Err(problem) = result {
-                tracing::debug!(target: LOG, "the gossip keys and the servers' CAs are not refreshed: {problem}");
+                tracing::debug!("the gossip keys and the servers' CAs are not refreshed: {problem}");
             }
         } else {
             backoff = BACKOFF;
@@ -78,7 +78,7 @@ async fn attempt<H: Host>(host: &H, client: &impl RefreshClient) -> Result<(), S
     // An agent that gossips with these servers takes part in their rotations, which the response may precede.
     let is_member = gossip::live_servers(host).iter().any(|server| response.servers.contains(server));
     if has_key && !is_member && gossip::adopt_keys(host, response.keys).await {
-        tracing::warn!(target: LOG, "the cluster uses another gossip key: this agent has taken the servers' keys");
+        tracing::warn!("the cluster uses another gossip key: this agent has taken the servers' keys");
         host.act(AgentAction::Rejoin(response.servers), host.now() + CALL_TIMEOUT).await;
     }
     Ok(())

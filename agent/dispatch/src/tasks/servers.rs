@@ -3,7 +3,7 @@
 //! The agent dials only what its configuration names, since the servers' own addresses may be unreachable. It looks those
 //! names up for as long as it runs, and keeps a working address until one of the new ones works.
 
-use super::{LOG, join};
+use super::join;
 use crate::forward::{self, CALL_TIMEOUT};
 use crate::host::{Host, perform, sleep, with_timeout};
 use crate::servers::state::READ_TIMEOUT;
@@ -86,14 +86,14 @@ pub async fn run<H: Host>(host: &H, lookup: &impl ServerLookup, ready: impl FnOn
         match &result {
             Ok(()) => {
                 if let Some(ready) = ready.take() {
-                    tracing::info!(target: LOG, "joined the cluster without gossip, through {:?}", entries.addresses());
+                    tracing::info!("joined the cluster without gossip, through {:?}", entries.addresses());
                     ready();
                 }
             }
             Err(error) if ready.is_some() && config.retry_max > 0 && is_overdue => {
                 return join::gave_up(config.retry_max, error);
             }
-            Err(error) => tracing::debug!(target: LOG, "the servers were not found: {error}"),
+            Err(error) => tracing::debug!("the servers were not found: {error}"),
         }
 
         sleep(host, forward::retry_delay(host, backoff.delay(&mut host.rng()))).await;

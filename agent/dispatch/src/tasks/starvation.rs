@@ -1,6 +1,5 @@
 //! A leader that lacks CPU time hands over to a prompt follower, since every write waits for the leader.
 
-use super::LOG;
 use crate::host::{Host, sleep};
 use crate::servers::Link;
 use crate::state::State;
@@ -42,7 +41,7 @@ async fn hand_over_when_starved<H: Host>(host: &H, state: &State) {
             continue;
         };
         let Some(successor) = successor(host, host.now().since(starvation.since)).await else { continue };
-        tracing::warn!(target: LOG, "handing over leadership to {}: this server lacks CPU time", successor.name);
+        tracing::warn!("handing over leadership to {}: this server lacks CPU time", successor.name);
         *lock(&state.last_handover) = Some(host.now());
         host.act(AgentAction::TransferLeadership(Some(successor.id)), host.now() + TIMEOUT).await;
         sleep(host, RETRY_DELAY).await;

@@ -35,7 +35,7 @@ pub async fn run<H: Host>(host: &H) {
             continue;
         }
         for (check, ..) in decisions.iter().filter(|(.., timeout)| *timeout == Timeout::Removal) {
-            tracing::info!(target: super::LOG, ?check, "deregistering the subject of a check that was critical for too long");
+            tracing::info!(?check, "deregistering the subject of a check that was critical for too long");
         }
         // Decisions that are lost are made again.
         let command = Command::SharedNode(SharedNodeCommand::Timeouts(decisions));

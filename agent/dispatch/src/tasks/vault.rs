@@ -1,6 +1,5 @@
 //! The primary's leader keeps its token for Vault alive, and has Vault renew the intermediate CA.
 
-use super::LOG;
 use crate::dispatch::ca;
 use crate::forward::CALL_TIMEOUT;
 use crate::host::Host;
@@ -68,7 +67,7 @@ async fn step<H: Host>(host: &H, first: Option<&CaSettings>) -> Result<Duration,
         _ => return Ok(INTERVAL),
     };
 
-    tracing::info!(target: LOG, "Vault has signed a new intermediate CA");
+    tracing::info!("Vault has signed a new intermediate CA");
     let _ = host.write(Command::Mesh(command), host.now() + CALL_TIMEOUT).await;
     Ok(interval)
 }

@@ -6,7 +6,6 @@ use super::shared::{POLL_TIME, is_foreign};
 use super::state::Federation;
 use crate::forward::CALL_TIMEOUT;
 use crate::host::{Host, sleep};
-use crate::tasks::LOG;
 use crate::wan;
 use lictor_api::ca::intermediate::IntermediateKey;
 use lictor_api::ca::provider;
@@ -184,7 +183,7 @@ async fn copy<H: Host>(
         }
         changes = primary.changes_since(&host.view().store.shared_rows());
         if !changes.is_empty() {
-            tracing::info!(target: LOG, "copying {} changes from the primary datacenter", changes.len());
+            tracing::info!("copying {} changes from the primary datacenter", changes.len());
         }
     }
 
@@ -283,7 +282,7 @@ async fn start<H: Host>(
     if known.is_none() {
         let source = host.facts().config.primary_datacenter.clone();
         write(host, ReplicationCommand::Start { source: source.clone(), cas }).await?;
-        tracing::info!(target: LOG, "replication from the primary datacenter {source} has started");
+        tracing::info!("replication from the primary datacenter {source} has started");
     }
     Ok(())
 }

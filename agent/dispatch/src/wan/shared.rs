@@ -83,7 +83,7 @@ pub(crate) async fn intermediate<H: Host>(
     let authority = host
         .sign_intermediate(root, datacenter, key)
         .map_err(|cause| failed(if root.key.is_empty() { NO_KEY.to_owned() } else { cause.to_string() }))?;
-    tracing::info!(target: "lictor_api::forward", "signed an intermediate certificate for datacenter {datacenter:?}");
+    tracing::info!("signed an intermediate certificate for datacenter {datacenter:?}");
     Ok(Intermediate { root: root.id.clone(), authority: Arc::new(authority) })
 }
 

@@ -4,7 +4,7 @@ use super::diff::{Rows, removal, unmarking};
 use super::finish::{RENEWAL_INTERVAL, renew_sessions};
 use super::mirror::{execute, read_catalog, read_lictor, read_members};
 use super::plan::{Action, Cluster, ClusterState};
-use super::{BridgeError, Context, LOG, later_use};
+use super::{BridgeError, Context, later_use};
 use futures_util::future::join;
 use lictor_catalog::bridge::{BridgeCommand, MIRROR, Phase};
 use lictor_catalog::{Command, Index, Node};
@@ -51,7 +51,7 @@ pub(super) async fn stop<H: Host>(context: &Context<'_, H>) -> Result<(), Bridge
     };
     // Consul may be gone for good.
     if let Err(error) = in_consul.await {
-        tracing::warn!(target: LOG, "the mirrors in Consul were not removed: {error}");
+        tracing::warn!("the mirrors in Consul were not removed: {error}");
         context.state.findings().last_error =
             (phase == Phase::Stopped).then(|| format!("the mirrors in Consul were not removed: {error}"));
     } else {

@@ -2,7 +2,7 @@
 
 use super::mirror::{Mirror, read_catalog};
 use super::plan::ClusterState;
-use super::{BridgeError, Context, LOG};
+use super::{BridgeError, Context};
 use crate::snapshot::{self, Snapshot, Target};
 use futures_util::future::join_all;
 use lictor_api::call::Method;
@@ -70,7 +70,7 @@ pub(super) async fn import<H: Host>(context: &Context<'_, H>) -> Result<(), Brid
         }
     };
     let Some(Err(error)) = unless(renewals, try_import(context)).await else { return Ok(()) };
-    tracing::warn!(target: LOG, "the move from Consul has not finished: {error}");
+    tracing::warn!("the move from Consul has not finished: {error}");
     context.state.findings().last_error = Some(error.to_string());
     context.write(context.bridge.enter(Phase::Running)).await
 }
@@ -99,10 +99,10 @@ async fn try_import<H: Host>(context: &Context<'_, H>) -> Result<(), BridgeError
 
     let problems = context.state.findings().all_problems();
     for problem in problems {
-        tracing::warn!(target: LOG, "the move from Consul finishes although {problem}");
+        tracing::warn!("the move from Consul finishes although {problem}");
     }
     for note in report.iter().flat_map(|report| &report.notes) {
-        tracing::warn!(target: LOG, "{} in Consul's snapshot: {note}", if note.skipped { "skipped" } else { "changed" });
+        tracing::warn!("{} in Consul's snapshot: {note}", if note.skipped { "skipped" } else { "changed" });
     }
 
     context.write_in_phase(BridgeCommand::Finish { id, count, delayed }).await

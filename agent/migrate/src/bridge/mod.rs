@@ -29,7 +29,6 @@ use lictor_dispatch::state::State;
 use std::sync::Arc;
 use std::time::Duration;
 
-const LOG: &str = "lictor_agent::runtime";
 /// How often a server without a bridge looks for one, and one with a bridge for a change of it.
 const IDLE_INTERVAL: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -94,7 +93,7 @@ pub async fn run<H: Host>(host: &H, state: &State) {
 
 impl<H: Host> Context<'_, H> {
     async fn work(&self) {
-        tracing::info!(target: LOG, phase = ?self.bridge.phase(), "this server runs the bridge to Consul");
+        tracing::info!(phase = ?self.bridge.phase(), "this server runs the bridge to Consul");
         loop {
             let result = match self.bridge.phase() {
                 Phase::Running => return join(mirror::run(self), copy::run(self)).await.0,

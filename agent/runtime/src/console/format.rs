@@ -58,8 +58,7 @@ pub(crate) fn level(event: &Event<'_>) -> LogLevel {
     }
 }
 
-/// The module that a line names. Scripts filter by it, so it does not follow the crates: `lictor_core::server::role` is
-/// `agent.server`.
+/// The module that a line names, in the style of Consul: `lictor_core::server::role` is `agent.server`.
 pub(crate) fn module(target: &str) -> String {
     let mut parts = target.split("::");
     let first = parts.next().unwrap_or_default();

@@ -137,11 +137,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_keep_their_released_module_and_level() {
+    fn each_line_names_its_module_and_obeys_the_level() {
         for (target, name) in [
             ("lictor_agent", "agent"),
             ("lictor_agent::cli::watches", "agent.cli"),
-            ("lictor_api::forward::join", "agent.forward"),
+            ("lictor_dispatch::tasks::join", "agent.tasks"),
             ("lictor_core::agent", "agent.agent"),
             ("lictor_core::server::role", "agent.server"),
             ("lictor_dns::server", "dns.server"),

@@ -56,7 +56,7 @@ impl<H: Host> Consul<'_, H> {
             self.link.divide(servers::addresses(self.host).len());
             let shortage = self.shortage(0);
             if !was_short && let Some(shortage) = &shortage {
-                tracing::warn!(target: "lictor_api::forward", "{shortage}");
+                tracing::warn!("{shortage}");
             }
             was_short = shortage.is_some();
             sleep(self.host, LIMIT_INTERVAL).await;

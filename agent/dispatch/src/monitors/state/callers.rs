@@ -240,10 +240,10 @@ impl Callers {
                 let check = format!("{}/{}", reported.target.check().node, reported.target.check().id);
                 match &decision {
                     Decision::Status(_, output) => {
-                        tracing::warn!(target: super::LOG, ?check, ?output, "removing an instance for its callers")
+                        tracing::warn!(?check, ?output, "removing an instance for its callers")
                     }
                     _ => {
-                        tracing::info!(target: super::LOG, ?check, "ending the removal of an instance for its callers")
+                        tracing::info!(?check, "ending the removal of an instance for its callers")
                     }
                 }
                 verdicts.push(reported.target.verdict(decision));

@@ -32,9 +32,6 @@ use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 use traffic::{Summary, TrafficTable};
 
-/// Operators filter these lines by the module `agent.state`.
-const LOG: &str = "lictor_api::state";
-
 /// An agent's state for monitoring. Every agent has one; only a monitor uses the worker, and only the leader the tally.
 #[derive(Debug, Default)]
 pub struct Monitoring {

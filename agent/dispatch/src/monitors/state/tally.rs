@@ -280,7 +280,7 @@ impl Tally {
         let poll = self.polls.get_mut(&id)?;
         let decision = if poll.target.takes_verdicts() { poll.decide(store, awaits_monitors, now) } else { None };
         if decision == Some(Decision::Deregister) {
-            tracing::info!(target: super::LOG, check = ?poll.name(), "deregistering the subject of a check that was critical for too long");
+            tracing::info!(check = ?poll.name(), "deregistering the subject of a check that was critical for too long");
         }
 
         // A verdict may be lost.
