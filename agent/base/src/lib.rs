@@ -17,6 +17,7 @@ pub mod metrics;
 pub mod nearest;
 pub mod origin;
 pub mod os;
+pub mod outcome;
 pub mod rate;
 pub mod redact;
 pub mod rng;

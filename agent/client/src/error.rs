@@ -30,6 +30,8 @@ pub enum ClientError {
         body: String,
         /// The rule that the client's token lacks.
         missing_rule: Option<String>,
+        /// The write may have happened.
+        is_outcome_unknown: bool,
     },
     #[error(
         "the answer of {address} broke off: {cause}; if that is no agent's HTTP address, name one with -http-addr or CONSUL_HTTP_ADDR"

@@ -3,6 +3,7 @@
 use crate::ClientError;
 use bytes::Bytes;
 use http::HeaderMap;
+use lictor_base::outcome;
 use serde::Deserialize;
 
 /// A complete response with any status. The type has no `Debug`, since the body may contain a private key.
@@ -67,7 +68,8 @@ impl From<Response> for ClientError {
     fn from(response: Response) -> Self {
         let body = String::from_utf8_lossy(&response.body).trim_end().to_owned();
         let missing_rule = response.header("x-lictor-missing-rule").map(str::to_owned);
-        Self::Status { status: response.status, body, missing_rule }
+        let is_outcome_unknown = outcome::is_unknown(response.status, response.header(outcome::HEADER), &response.body);
+        Self::Status { status: response.status, body, missing_rule, is_outcome_unknown }
     }
 }
 

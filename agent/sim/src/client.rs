@@ -6,6 +6,7 @@ use super::world::World;
 use base64::Engine as _;
 use bytes::Bytes;
 use lictor_api::call::{Call, Method, Params, Reply};
+use lictor_api::http::outcome;
 use serde_json::Value;
 
 /// A call as written by a client: `/v1/kv/a?raw`.
@@ -108,7 +109,7 @@ fn interpret(kind: &OpKind, reply: &Reply) -> OpResult {
         OpKind::Other => OpResult::Replied,
         OpKind::Open | OpKind::Sequencer { .. } => match returned_id(reply) {
             Some(text) => OpResult::Given(text),
-            None if text().contains("outcome unknown") => OpResult::Unknown,
+            None if outcome::is_unknown(reply) => OpResult::Unknown,
             None => OpResult::Failed(text()),
         },
         OpKind::Put { .. }
@@ -124,7 +125,7 @@ fn interpret(kind: &OpKind, reply: &Reply) -> OpResult {
             (200, _) if matches!(kind, OpKind::Renew { .. }) => OpResult::Acked(true),
             (404, _) if matches!(kind, OpKind::Renew { .. }) => OpResult::Acked(false),
             (409, _) => OpResult::Acked(false),
-            _ if text().contains("outcome unknown") => OpResult::Unknown,
+            _ if outcome::is_unknown(reply) => OpResult::Unknown,
             _ => OpResult::Failed(text()),
         },
         OpKind::Get { .. } | OpKind::Wait { .. } => match reply.status {

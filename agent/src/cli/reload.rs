@@ -41,7 +41,12 @@ fn summary(response: Response) -> Result<Output, ClientError> {
     // Consul sends no report.
     let Report { needs_restart, refused } = serde_json::from_slice(&response.body).unwrap_or_default();
     if !refused.is_empty() {
-        return Err(ClientError::Status { status: response.status, body: refused.join("\n"), missing_rule: None });
+        return Err(ClientError::Status {
+            status: response.status,
+            body: refused.join("\n"),
+            missing_rule: None,
+            is_outcome_unknown: false,
+        });
     }
     response.success()?;
     let mut output = Output::line("Configuration reload triggered");

@@ -29,6 +29,7 @@ pub mod meta;
 pub mod openapi;
 pub mod operator;
 pub mod options;
+pub mod outcome;
 pub mod pattern;
 pub mod prepared;
 pub mod properties;

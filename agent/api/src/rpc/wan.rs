@@ -100,10 +100,8 @@ pub enum WanError {
     /// The request certainly did not arrive.
     #[error("datacenter {datacenter} is unreachable: {cause}")]
     Unreachable { datacenter: String, cause: String },
-    #[error(
-        "outcome unknown: datacenter {0} stopped responding; the write may or may not have happened, read it back before \
-         trying again"
-    )]
+    /// The request may have arrived.
+    #[error("datacenter {0} stopped responding")]
     Lost(String),
     /// The token does not allow it.
     #[error("{0}")]

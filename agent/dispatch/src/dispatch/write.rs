@@ -125,10 +125,7 @@ pub(super) async fn write<H: Host>(
     };
 
     match error {
-        WriteError::DiskFailed => {
-            let effect = "the write may or may not have happened, read it back before trying again";
-            return Attempt::Done(Reply::text(500, format!("outcome unknown: {}; {effect}", disk_failure(host))));
-        }
+        WriteError::DiskFailed => return Attempt::Done(http::outcome::unknown(disk_failure(host))),
         // The leader's disk has failed. Give it time to hand over or recover before the client gets an error.
         WriteError::Unserved(Unserved::Busy) if host.view().leads_read_only() => {
             host.pause(DISK_HOLD.min(host.facts().config.rpc_hold_timeout), leadership).await;

@@ -3,6 +3,7 @@
 use crate::host::{Attempt, Host, Operation};
 use crate::servers::{self, SERVER_HOLD, Urgency};
 use lictor_api::call::Reply;
+use lictor_api::http::outcome;
 use lictor_api::hub::RELEASE_INTERVAL;
 use lictor_base::backoff::Backoff;
 use lictor_base::rng::Rng;
@@ -148,11 +149,7 @@ pub fn refusal<H: Host>(host: &H, reason: Unserved) -> Reply {
 
 /// The response to a write whose result was lost.
 pub(crate) fn outcome_unknown() -> Reply {
-    Reply::text(
-        500,
-        "outcome unknown: the leader was lost before it answered; the write may or may not have happened, \
-         read it back before trying again",
-    )
+    outcome::unknown("the leader was lost before it answered")
 }
 
 /// Repeats an attempt until it succeeds or is given up; `Ok(None)`: the outcome is unknown.

@@ -4,6 +4,7 @@ use super::{CALL_TIMEOUT, Placement, RequestContext, Wait, budget_ms, outcome_un
 use crate::host::{Attempt, Host, Operation, unless};
 use crate::servers::{self, Link, Verdict};
 use lictor_api::call::Reply;
+use lictor_api::http::outcome;
 use lictor_api::http::properties::Property;
 use lictor_api::rpc::transport::RpcError;
 use lictor_api::rpc::{Answered, Forwarded, HOPS_MAX};
@@ -85,7 +86,7 @@ pub(crate) async fn forward_on<H: Host>(
     }
 
     let reply = match link.send(&forwarded, Duration::from_millis(budget_ms)).await? {
-        Answered::Reply(reply) => reply,
+        Answered::Reply(reply) => outcome::with_header(reply),
         Answered::Unserved(reason) => return Err(reason.into()),
     };
 

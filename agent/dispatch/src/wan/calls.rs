@@ -5,10 +5,10 @@ use crate::forward::{RequestContext, Wait, budget_ms, forward_to_any, refusal};
 use crate::host::{Attempt, Host, Operation, await_store};
 use crate::servers;
 use lictor_api::call::{Call, Method, Params, Reply};
-use lictor_api::http::options;
 use lictor_api::http::properties::Property;
 use lictor_api::http::route::{Route, ServedBy};
 use lictor_api::http::wan::{MISSING, primary};
+use lictor_api::http::{options, outcome};
 use lictor_api::rpc::wan::{Request, SHARED_INDEX, WanError};
 use lictor_api::rpc::{self, Answered};
 use lictor_catalog::{AclCommand, Command, Index, Store};
@@ -176,11 +176,12 @@ async fn send_call<H: Host>(host: &H, request: &RequestContext<'_>, datacenter: 
     let response = send(host, datacenter, request.operation(), message).await;
     let lost = |_malformed| WanError::Lost(datacenter.to_owned());
     match response.and_then(|bytes| rpc::decode_answered(&bytes).map_err(lost)) {
-        Ok(Answered::Reply(reply)) => reply,
+        Ok(Answered::Reply(reply)) => outcome::with_header(reply),
         Ok(Answered::Unserved(reason)) => refusal(host, reason),
         Err(error @ WanError::Unreachable { .. }) => {
             Reply::text(500, error.to_string()).with(MISSING, datacenter.to_owned())
         }
+        Err(error @ WanError::Lost(_)) => outcome::unknown(error),
         Err(error) => Reply::text(500, error.to_string()),
     }
 }

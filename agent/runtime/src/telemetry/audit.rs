@@ -10,6 +10,7 @@ use lictor_api::acl::{Caller, Principal};
 use lictor_api::call::{Call, Method, Reply};
 use lictor_api::http::acl::MISSING_RULE;
 use lictor_api::http::audit::Subjects;
+use lictor_api::http::outcome;
 use lictor_api::http::route::Permission;
 use lictor_api::http::routes;
 use lictor_api::http::wire::rfc3339;
@@ -125,7 +126,7 @@ impl Line {
         self.allowed = reply.header(MISSING_RULE).map(|_| false);
         self.effect = match reply.status {
             200 if reply.body.trim_ascii() != b"false" => Effect::Accepted,
-            500.. if reply.body.starts_with(b"outcome unknown") => Effect::Accepted,
+            _ if outcome::is_unknown(reply) => Effect::Accepted,
             500.. => Effect::Unclear,
             _ => Effect::None,
         };

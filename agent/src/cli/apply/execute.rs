@@ -50,8 +50,8 @@ impl StepError {
         match self {
             Self::Conflict | Self::Read(_) => false,
             // Consul's status for an invalid request is 500 too. A proxy may send the higher ones.
-            Self::Write(ClientError::Status { status, body, .. }) => {
-                matches!(status, 502 | 504) || body.contains("outcome unknown")
+            Self::Write(ClientError::Status { status, is_outcome_unknown, .. }) => {
+                *is_outcome_unknown || matches!(status, 502 | 504)
             }
             Self::Write(error) => {
                 matches!(error, ClientError::Timeout { .. } | ClientError::Broken { .. } | ClientError::Decode { .. })

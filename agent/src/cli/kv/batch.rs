@@ -106,7 +106,8 @@ fn write_alone(client: &Client, operation: &Operation<'_>) -> Result<(), ClientE
     if client.send_ok(request.query("cas", index))?.json()? {
         return Ok(());
     }
-    Err(ClientError::Status { status: 409, body: "its index is stale".to_owned(), missing_rule: None })
+    let body = "its index is stale".to_owned();
+    Err(ClientError::Status { status: 409, body, missing_rule: None, is_outcome_unknown: false })
 }
 
 /// The response to a transaction that has failed.

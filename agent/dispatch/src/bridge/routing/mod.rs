@@ -13,6 +13,7 @@ use crate::admission::state::Class;
 use crate::forward::{RequestContext, Wait, confirmed_view, with_retries};
 use crate::host::{Attempt, Host, Operation, await_store, sleep, unless};
 use lictor_api::call::{Call, Method, Plan, Reply};
+use lictor_api::http::outcome;
 use lictor_catalog::bridge::{MIRROR, Phase};
 use lictor_catalog::mesh::Kind;
 use lictor_catalog::model::{CheckId, SERF_HEALTH, Sequencer};
@@ -183,10 +184,9 @@ async fn exchange<H: Host>(host: &H, consul: &Consul<'_, H>, request: &RequestCo
     match result {
         Ok(reply) if is_sequencer && reply.status == 200 => Ok(sequencer(reply)),
         Ok(reply) => Ok(reply),
-        Err(SendError::Lost(cause)) if call.method != Method::Get => Err(Reply::text(
-            500,
-            format!("outcome unknown: Consul has not responded ({cause}); read it back before trying again"),
-        )),
+        Err(SendError::Lost(cause)) if call.method != Method::Get => {
+            Err(outcome::unknown(format!("Consul has not responded ({cause})")))
+        }
         Err(cause) => {
             Err(Reply::text(500, format!("this data has its home in Consul, which does not respond: {cause}")))
         }
