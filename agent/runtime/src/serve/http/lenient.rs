@@ -2,6 +2,7 @@
 //! which RFC 3986 forbids and Consul accepts. hyper refuses such a request before any handler sees it, so the
 //! characters are escaped on their way to hyper.
 
+use std::future::poll_fn;
 use std::io;
 use std::mem::MaybeUninit;
 use std::pin::Pin;
@@ -58,18 +59,36 @@ pub fn escaped(bytes: &[u8]) -> Option<Vec<u8>> {
     Some(all)
 }
 
+impl<S: AsyncRead + Unpin> LenientUrls<S> {
+    /// Waits until the first bytes show whether they are `prefix`. Later reads still return them.
+    pub(crate) async fn starts_with(&mut self, prefix: &[u8]) -> io::Result<bool> {
+        while self.pending.len() < prefix.len() && prefix.starts_with(&self.pending) {
+            if poll_fn(|cx| self.poll_request_line(cx)).await? == 0 {
+                break;
+            }
+        }
+        Ok(self.pending.starts_with(prefix))
+    }
+
+    /// Adds the next bytes to `pending`, and returns how many were read.
+    fn poll_request_line(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        // The reader's buffer may be shorter than a line.
+        let mut scratch = [MaybeUninit::uninit(); LINE_MAX];
+        let mut read = ReadBuf::uninit(&mut scratch);
+        ready!(Pin::new(&mut self.stream).poll_read(cx, &mut read))?;
+        self.at_request_line = false;
+        self.pending.extend_from_slice(escaped(read.filled()).as_deref().unwrap_or_else(|| read.filled()));
+        Poll::Ready(Ok(read.filled().len()))
+    }
+}
+
 impl<S: AsyncRead + Unpin> AsyncRead for LenientUrls<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         if self.pending.is_empty() {
             if !self.at_request_line {
                 return Pin::new(&mut self.stream).poll_read(cx, buffer);
             }
-            // The reader's buffer may be shorter than a line.
-            let mut scratch = [MaybeUninit::uninit(); LINE_MAX];
-            let mut read = ReadBuf::uninit(&mut scratch);
-            ready!(Pin::new(&mut self.stream).poll_read(cx, &mut read))?;
-            self.at_request_line = false;
-            self.pending = escaped(read.filled()).unwrap_or_else(|| read.filled().to_vec());
+            ready!(self.poll_request_line(cx))?;
         }
         self.drain_into(buffer);
         Poll::Ready(Ok(()))
@@ -97,6 +116,22 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for LenientUrls<S> {
 mod tests {
     use super::*;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    #[tokio::test]
+    async fn a_prefix_is_recognized_wherever_it_is_split() {
+        for (text, expected) in
+            [("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", true), ("PUT / HTTP/1.1\r\n", false), ("PRI", false)]
+        {
+            for split in 0..text.len() {
+                let (first, second) = text.as_bytes().split_at(split);
+                let mut server = LenientUrls::new(tokio::io::AsyncReadExt::chain(first, second));
+                assert_eq!(server.starts_with(b"PRI ").await.unwrap(), expected, "{text:?} at {split}");
+                let mut read = String::new();
+                server.read_to_string(&mut read).await.unwrap();
+                assert_eq!(read, text);
+            }
+        }
+    }
 
     #[tokio::test]
     async fn only_first_lines_are_escaped() {

@@ -88,11 +88,7 @@ pub(crate) async fn serve_port(
         let tls = tls.clone();
         task::spawn(async move {
             match tls {
-                None => {
-                    if let Some(builder) = detect_version(&stream).await {
-                        serve_connection(stream, builder, Transport::Tcp(permit), dispatcher).await;
-                    }
-                }
+                None => serve_connection(stream, Transport::Tcp(permit), dispatcher).await,
                 // On the heap, so that connections without TLS do not reserve memory for it.
                 Some(tls) => Box::pin(serve_https(stream, &tls, permit, dispatcher)).await,
             }
@@ -112,9 +108,8 @@ async fn serve_https(mut stream: TcpStream, tls: &Tls, permit: ConnectionPermit,
         Ok(None) | Err(_) => return,
     }
     if let Some((stream, session)) = tls.accept_session(stream, limit).await {
-        let builder = if stream.get_ref().1.alpn_protocol() == Some(b"h2") { &HTTP2_ONLY } else { &HTTP1_ONLY };
         tokio::select! {
-            () = serve_connection(Box::new(stream) as Box<dyn Stream>, builder, Transport::Tls(permit), dispatcher) => {}
+            () = serve_connection(Box::new(stream) as Box<dyn Stream>, Transport::Tls(permit), dispatcher) => {}
             () = session.ended(tls) => {}
         }
     }
@@ -124,40 +119,21 @@ async fn serve_https(mut stream: TcpStream, tls: &Tls, permit: ConnectionPermit,
 pub(crate) async fn serve_unix(listener: UnixListener, dispatcher: Arc<Dispatcher>) {
     loop {
         let (stream, _) = listener::next_client(|| listener.accept()).await;
-        task::spawn(serve_connection(
-            Box::new(stream) as Box<dyn Stream>,
-            &ANY_VERSION,
-            Transport::Local,
-            Arc::clone(&dispatcher),
-        ));
+        task::spawn(serve_connection(Box::new(stream) as Box<dyn Stream>, Transport::Local, Arc::clone(&dispatcher)));
     }
 }
 
 /// Serves a connection from the agent's own process.
 pub(super) async fn serve_local(stream: DuplexStream, dispatcher: Arc<Dispatcher>) {
-    serve_connection(Box::new(stream) as Box<dyn Stream>, &HTTP1_ONLY, Transport::Local, dispatcher).await;
+    serve_connection(Box::new(stream) as Box<dyn Stream>, Transport::Local, dispatcher).await;
 }
 
 /// How connections are served. Shared by all, since thousands may be open.
 type ConnectionBuilder = auto::Builder<task::Executor>;
 
-/// For connections that may be of either version.
-static ANY_VERSION: LazyLock<ConnectionBuilder> = LazyLock::new(new_builder);
-/// For connections whose version is known. hyper detects HTTP/2 only if the preface arrives in one piece.
+/// One for each version, since hyper detects HTTP/2 only if the preface arrives in one piece.
 static HTTP2_ONLY: LazyLock<ConnectionBuilder> = LazyLock::new(|| new_builder().http2_only());
 static HTTP1_ONLY: LazyLock<ConnectionBuilder> = LazyLock::new(|| new_builder().http1_only());
-
-/// Peeks at the first bytes of a connection; `None` when the client sends nothing in time.
-async fn detect_version(stream: &TcpStream) -> Option<&'static ConnectionBuilder> {
-    let mut prefix = [0; 4];
-    let length = tokio::time::timeout(HEAD_TIMEOUT, stream.peek(&mut prefix)).await.ok()?.ok()?;
-    Some(match &prefix[..length] {
-        // The start of the HTTP/2 preface (RFC 9113 §3.4). Fewer bytes may still become that.
-        b"PRI " => &HTTP2_ONLY,
-        [_, _, _, _] => &HTTP1_ONLY,
-        _ => &ANY_VERSION,
-    })
-}
 
 fn new_builder() -> ConnectionBuilder {
     let mut builder = auto::Builder::new(task::Executor);
@@ -179,16 +155,16 @@ fn new_builder() -> ConnectionBuilder {
     builder
 }
 
-async fn serve_connection<S>(
-    stream: S,
-    builder: &'static ConnectionBuilder,
-    transport: Transport,
-    dispatcher: Arc<Dispatcher>,
-) where
+async fn serve_connection<S>(stream: S, transport: Transport, dispatcher: Arc<Dispatcher>)
+where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let owes_response = Arc::new(AtomicBool::new(false));
-    let stream = LenientUrls::new(HalfClose::new(stream, Arc::clone(&owes_response)));
+    let mut stream = LenientUrls::new(HalfClose::new(stream, Arc::clone(&owes_response)));
+    // The start of the HTTP/2 preface (RFC 9113 §3.4).
+    let Ok(Ok(is_http2)) = tokio::time::timeout(HEAD_TIMEOUT, stream.starts_with(b"PRI ")).await else { return };
+    let builder = if is_http2 { &HTTP2_ONLY } else { &HTTP1_ONLY };
+
     let connection = Arc::new(Connection {
         dispatcher,
         transport,
