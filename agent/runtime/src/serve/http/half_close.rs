@@ -1,5 +1,7 @@
 //! A client may close its sending side after a request, and still read the response (RFC 9112 §9.6). hyper either drops that
 //! response, or never notices a client that has abandoned a blocking query. So it learns of the end only once nothing is owed.
+//!
+//! hyper does not read while it has a further request. If the current one waits, the end is therefore looked for here.
 
 use std::io;
 use std::pin::Pin;
@@ -8,12 +10,39 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+/// Maximum number of bytes that are read in search of the end.
+const AHEAD_MAX: usize = 32 << 10;
+
+/// The state of the current request. Neither flag is set before its body has arrived.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    /// Set while a response is computed. Its write then wakes the reader.
+    owes_response: AtomicBool,
+    /// Set instead for a blocking query, which ends when its client has gone.
+    is_waiting: AtomicBool,
+}
+
+impl Progress {
+    pub(super) fn begin(&self, may_wait: bool) {
+        self.owes_response.store(!may_wait, Ordering::Relaxed);
+        self.is_waiting.store(may_wait, Ordering::Relaxed);
+    }
+
+    pub(super) fn finish(&self) {
+        self.owes_response.store(false, Ordering::Relaxed);
+        self.is_waiting.store(false, Ordering::Relaxed);
+    }
+}
+
 /// A connection that withholds the end of its input while a response is computed or written.
 #[derive(Debug)]
 pub(super) struct HalfClose<S> {
     stream: S,
-    /// Set while a response is computed. Its write then wakes the reader.
-    owes_response: Arc<AtomicBool>,
+    progress: Arc<Progress>,
+    /// What was read in search of the end.
+    ahead: Vec<u8>,
+    /// Whether hyper waits for input, and so notices the end itself.
+    is_reading: bool,
     is_write_blocked: bool,
     has_ended: bool,
     /// Whether the connection has had a turn since the end, and has not written in it.
@@ -21,8 +50,16 @@ pub(super) struct HalfClose<S> {
 }
 
 impl<S> HalfClose<S> {
-    pub(super) const fn new(stream: S, owes_response: Arc<AtomicBool>) -> Self {
-        Self { stream, owes_response, is_write_blocked: false, has_ended: false, is_idle: false }
+    pub(super) const fn new(stream: S, progress: Arc<Progress>) -> Self {
+        Self {
+            stream,
+            progress,
+            ahead: Vec::new(),
+            is_reading: false,
+            is_write_blocked: false,
+            has_ended: false,
+            is_idle: false,
+        }
     }
 
     fn note_write(&mut self, cx: &Context<'_>, is_blocked: bool) {
@@ -34,8 +71,27 @@ impl<S> HalfClose<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for HalfClose<S> {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+impl<S: AsyncRead + Unpin> HalfClose<S> {
+    /// Reads what has arrived, and fails if that includes the end.
+    fn read_ahead(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        let mut scratch = [0; 1024];
+        while self.ahead.len() < AHEAD_MAX {
+            let mut read = ReadBuf::new(&mut scratch);
+            match Pin::new(&mut self.stream).poll_read(cx, &mut read)? {
+                Poll::Pending => break,
+                Poll::Ready(()) if read.filled().is_empty() => return Err(io::ErrorKind::ConnectionAborted.into()),
+                Poll::Ready(()) => self.ahead.extend_from_slice(read.filled()),
+            }
+        }
+        Ok(())
+    }
+
+    fn poll_input(&mut self, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        if !self.ahead.is_empty() {
+            let rest = self.ahead.split_off(self.ahead.len().min(buffer.remaining()));
+            buffer.put_slice(&std::mem::replace(&mut self.ahead, rest));
+            return Poll::Ready(Ok(()));
+        }
         if !self.has_ended {
             let space = buffer.remaining();
             ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
@@ -45,7 +101,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for HalfClose<S> {
             self.has_ended = true;
         }
 
-        if self.is_write_blocked || self.owes_response.load(Ordering::Relaxed) {
+        if self.is_write_blocked || self.progress.owes_response.load(Ordering::Relaxed) {
             return Poll::Pending;
         }
         // hyper reads before it polls a new request, or the rest of a response.
@@ -57,7 +113,15 @@ impl<S: AsyncRead + Unpin> AsyncRead for HalfClose<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for HalfClose<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for HalfClose<S> {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let read = self.poll_input(cx, buffer);
+        self.is_reading = read.is_pending();
+        read
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for HalfClose<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write(cx, bytes);
         self.note_write(cx, written.is_pending());
@@ -69,6 +133,9 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for HalfClose<S> {
         // hyper also flushes when it has written nothing.
         if self.is_write_blocked || flushed.is_pending() {
             self.note_write(cx, flushed.is_pending());
+        }
+        if flushed.is_ready() && !self.is_reading && self.progress.is_waiting.load(Ordering::Relaxed) {
+            self.read_ahead(cx)?;
         }
         flushed
     }
@@ -96,16 +163,17 @@ mod tests {
     /// All that a client receives until the server closes, after it has sent these requests and closed its side.
     async fn responses(requests: &str) -> String {
         let (mut client, server) = tokio::io::duplex(1024);
-        let owes_response = Arc::new(AtomicBool::new(false));
-        let server = HalfClose::new(server, Arc::clone(&owes_response));
+        let progress = Arc::new(Progress::default());
+        let server = HalfClose::new(server, Arc::clone(&progress));
         let respond = async |request: http::Request<Incoming>| {
             if request.uri() == "/watch" {
+                progress.begin(true);
                 std::future::pending::<()>().await;
             }
             request.into_body().collect().await?;
-            owes_response.store(true, Ordering::Relaxed);
+            progress.begin(false);
             tokio::time::sleep(Duration::from_millis(1)).await;
-            owes_response.store(false, Ordering::Relaxed);
+            progress.finish();
             Ok::<_, hyper::Error>(http::Response::new(Full::new(Bytes::from(vec![b'#'; SIZE]))))
         };
         client.write_all(requests.as_bytes()).await.unwrap();
@@ -129,5 +197,27 @@ mod tests {
         for (requests, count) in [(read, 1), (write, 1), (&[write, read].concat(), 2), (incomplete, 0), (watch, 0)] {
             assert_eq!(responses(requests).await.matches('#').count(), count * SIZE, "{requests}");
         }
+        for (requests, count) in [([watch, watch, watch], 0), ([read, watch, read], 1)] {
+            assert_eq!(responses(&requests.concat()).await.matches('#').count(), count * SIZE, "{requests:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn what_arrives_while_a_request_waits_is_read_afterwards() {
+        let (mut client, server) = tokio::io::duplex(4 * AHEAD_MAX);
+        let progress = Arc::new(Progress::default());
+        let mut server = HalfClose::new(server, Arc::clone(&progress));
+        let sent = Vec::from_iter((0..=250).cycle().take(2 * AHEAD_MAX));
+        client.write_all(&sent).await.unwrap();
+
+        progress.begin(true);
+        server.flush().await.unwrap();
+        assert_eq!(server.ahead.len(), AHEAD_MAX);
+
+        progress.finish();
+        drop(client);
+        let mut received = Vec::new();
+        server.read_to_end(&mut received).await.unwrap();
+        assert!(received == sent);
     }
 }

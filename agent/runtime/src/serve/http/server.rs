@@ -2,7 +2,7 @@
 //! sockets, for HTTP/1.1 and HTTP/2. It does not interpret calls.
 
 use super::authorized::AuthorizedBody;
-use super::half_close::HalfClose;
+use super::half_close::{HalfClose, Progress};
 use super::lenient::LenientUrls;
 use super::metrics::MetricsStream;
 use super::{page, refusal, watch};
@@ -159,19 +159,14 @@ async fn serve_connection<S>(stream: S, transport: Transport, dispatcher: Arc<Di
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let owes_response = Arc::new(AtomicBool::new(false));
-    let mut stream = LenientUrls::new(HalfClose::new(stream, Arc::clone(&owes_response)));
+    let progress = Arc::new(Progress::default());
+    let mut stream = LenientUrls::new(HalfClose::new(stream, Arc::clone(&progress)));
     // The start of the HTTP/2 preface (RFC 9113 §3.4).
     let Ok(Ok(is_http2)) = tokio::time::timeout(HEAD_TIMEOUT, stream.starts_with(b"PRI ")).await else { return };
     let builder = if is_http2 { &HTTP2_ONLY } else { &HTTP1_ONLY };
 
-    let connection = Arc::new(Connection {
-        dispatcher,
-        transport,
-        has_request: false.into(),
-        should_close: false.into(),
-        owes_response,
-    });
+    let connection =
+        Arc::new(Connection { dispatcher, transport, has_request: false.into(), should_close: false.into(), progress });
 
     let service = service_fn(|request: Request<Incoming>| {
         connection.has_request.store(true, Ordering::Relaxed);
@@ -180,7 +175,7 @@ where
         let omits_body = request.method() == hyper::Method::HEAD && request.version() == hyper::Version::HTTP_2;
         async move {
             let response = serve_request(request, &connection).await;
-            connection.owes_response.store(false, Ordering::Relaxed);
+            connection.progress.finish();
             Ok::<_, Infallible>(
                 response.map(|body| if omits_body { Either::Left(SlicedBody::default()) } else { body }),
             )
@@ -219,8 +214,7 @@ struct Connection {
     has_request: AtomicBool,
     /// Takes the place of `Connection: close` in HTTP/2.
     should_close: AtomicBool,
-    /// See [`HalfClose`].
-    owes_response: Arc<AtomicBool>,
+    progress: Arc<Progress>,
 }
 
 type StreamedBody = UnsyncBoxBody<Bytes, std::io::Error>;
@@ -271,8 +265,8 @@ async fn serve_request(request: Request<Incoming>, connection: &Connection) -> H
         Err(refused) => return closing(refuse(refused)),
     };
     // A request that waits must end when its client has gone, which looks the same as a half-close.
-    if head.version < http::Version::HTTP_2 && !may_wait(&head) {
-        connection.owes_response.store(true, Ordering::Relaxed);
+    if head.version < http::Version::HTTP_2 {
+        connection.progress.begin(may_wait(&head));
     }
 
     let audit = dispatcher.begin_audit(&call).await;
