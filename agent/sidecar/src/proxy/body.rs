@@ -53,28 +53,21 @@ pub(super) enum BodyError {
 
 pub(super) type NextFrame = Poll<Option<Result<Frame<Bytes>, BodyError>>>;
 
-/// A body as it arrives.
-pub(super) struct Source {
-    pub(super) incoming: Incoming,
-}
-
-impl Source {
-    fn poll_frame(&mut self, context: &mut Context<'_>) -> NextFrame {
-        Pin::new(&mut self.incoming).poll_frame(context).map_err(|error| match reset_reason(&error) {
-            // hyper would pass this reason on, and some recipients take it for the end of the body.
-            Some(h2::Reason::NO_ERROR) => BodyError::Reset,
-            _ => error.into(),
-        })
-    }
+fn poll_incoming(incoming: &mut Incoming, context: &mut Context<'_>) -> NextFrame {
+    Pin::new(incoming).poll_frame(context).map_err(|error| match reset_reason(&error) {
+        // hyper would pass this reason on, and some recipients take it for the end of the body.
+        Some(h2::Reason::NO_ERROR) => BodyError::Reset,
+        _ => error.into(),
+    })
 }
 
 /// Reads the streamed part of a body, and is dropped with it.
 pub(super) trait Reader: Send {
-    fn poll_frame(&mut self, rest: &mut Source, context: &mut Context<'_>) -> NextFrame;
+    fn poll_frame(&mut self, rest: &mut Incoming, context: &mut Context<'_>) -> NextFrame;
 }
 
-pub(super) fn poll_within(rest: &mut Source, idle: &mut Option<IdleTimer>, context: &mut Context<'_>) -> NextFrame {
-    let Poll::Ready(frame) = rest.poll_frame(context) else {
+pub(super) fn poll_within(rest: &mut Incoming, idle: &mut Option<IdleTimer>, context: &mut Context<'_>) -> NextFrame {
+    let Poll::Ready(frame) = poll_incoming(rest, context) else {
         return IdleTimer::poll_expiry(idle, context).map(|()| Some(Err(BodyError::Idle)));
     };
     if let Some(idle) = idle {
@@ -88,7 +81,7 @@ pub(super) fn poll_within(rest: &mut Source, idle: &mut Option<IdleTimer>, conte
 pub(super) struct Body {
     data: Bytes,
     trailers: Option<Box<HeaderMap>>,
-    rest: Option<Source>,
+    rest: Option<Incoming>,
     reader: Option<Box<dyn Reader>>,
     /// Set except while it waits for its sender.
     pub(super) undelivered: Option<Undelivered>,
@@ -101,17 +94,17 @@ impl From<String> for Body {
 }
 
 impl Body {
-    pub(super) fn streamed(source: Source) -> Self {
-        Self { rest: Some(source), ..Self::default() }
+    pub(super) fn streamed(incoming: Incoming) -> Self {
+        Self { rest: Some(incoming), ..Self::default() }
     }
 
     /// Reads a short body, and streams any other.
-    pub(super) async fn receive(source: Source) -> Result<Self, BodyError> {
-        if source.incoming.is_end_stream() {
+    pub(super) async fn receive(incoming: Incoming) -> Result<Self, BodyError> {
+        if incoming.is_end_stream() {
             return Ok(Self::default());
         }
-        let is_short = source.incoming.size_hint().exact().is_some_and(|length| length <= BUFFER_MAX);
-        let mut body = Self::streamed(source);
+        let is_short = incoming.size_hint().exact().is_some_and(|length| length <= BUFFER_MAX);
+        let mut body = Self::streamed(incoming);
         if is_short {
             body.read_briefly().await?;
         }
@@ -119,11 +112,11 @@ impl Body {
     }
 
     /// Also tries to read a body of unknown length, as that of gRPC, so that it can be repeated.
-    pub(super) async fn receive_eagerly(source: Source) -> Result<Self, BodyError> {
-        if source.incoming.size_hint().exact().is_some() {
-            return Self::receive(source).await;
+    pub(super) async fn receive_eagerly(incoming: Incoming) -> Result<Self, BodyError> {
+        if incoming.size_hint().exact().is_some() {
+            return Self::receive(incoming).await;
         }
-        let mut body = Self::streamed(source);
+        let mut body = Self::streamed(incoming);
         body.read_briefly().await?;
         Ok(body)
     }
@@ -137,11 +130,11 @@ impl Body {
     }
 
     async fn read_rest(&mut self) -> Result<(), BodyError> {
-        while let Some(rest) = self.rest.as_mut().filter(|rest| !rest.incoming.is_end_stream()) {
+        while let Some(rest) = self.rest.as_mut().filter(|rest| !rest.is_end_stream()) {
             if self.data.len() as u64 > BUFFER_MAX {
                 return Ok(());
             }
-            let frame = std::future::poll_fn(|context| rest.poll_frame(context)).await;
+            let frame = std::future::poll_fn(|context| poll_incoming(rest, context)).await;
             let Some(frame) = frame.transpose()? else { break };
             match frame.into_data() {
                 Ok(data) if self.data.is_empty() => self.data = data,
@@ -183,7 +176,7 @@ impl Body {
         }
         match self {
             Self { rest: Some(rest), reader: Some(reader), .. } => reader.poll_frame(rest, context),
-            Self { rest: Some(rest), .. } => rest.poll_frame(context),
+            Self { rest: Some(rest), .. } => poll_incoming(rest, context),
             Self { rest: None, .. } => Poll::Ready(None),
         }
     }
@@ -201,13 +194,11 @@ impl hyper::body::Body for Body {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.data.is_empty()
-            && self.trailers.is_none()
-            && self.rest.as_ref().is_none_or(|rest| rest.incoming.is_end_stream())
+        self.data.is_empty() && self.trailers.is_none() && self.rest.as_ref().is_none_or(Incoming::is_end_stream)
     }
 
     fn size_hint(&self) -> SizeHint {
-        let rest = self.rest.as_ref().map_or(Some(0), |rest| rest.incoming.size_hint().exact());
+        let rest = self.rest.as_ref().map_or(Some(0), |rest| rest.size_hint().exact());
         rest.map_or_else(SizeHint::default, |rest| SizeHint::with_exact(rest + self.data.len() as u64))
     }
 }

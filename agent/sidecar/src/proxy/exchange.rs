@@ -1,6 +1,6 @@
 //! The streamed parts of one request and its response, and what their end says about the instance.
 
-use super::body::{BUFFER_MAX, Body, NextFrame, Reader, Source, poll_within};
+use super::body::{BUFFER_MAX, Body, NextFrame, Reader, poll_within};
 use super::connections::Owner;
 use super::endpoint::Sender;
 use super::headers;
@@ -11,7 +11,7 @@ use crate::upstream::Lease;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
-use hyper::body::{Body as _, Frame};
+use hyper::body::{Body as _, Frame, Incoming};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use lictor_base::time::Instant;
@@ -102,7 +102,7 @@ impl Upload {
 }
 
 impl Reader for Upload {
-    fn poll_frame(&mut self, rest: &mut Source, context: &mut Context<'_>) -> NextFrame {
+    fn poll_frame(&mut self, rest: &mut Incoming, context: &mut Context<'_>) -> NextFrame {
         self.progress.send_replace(UploadWait::Client);
         if let Some(permission) = &mut self.permission {
             ready!(permission.poll_unpin(context));
@@ -112,7 +112,7 @@ impl Reader for Upload {
         let frame = ready!(poll_within(rest, &mut None, context));
         self.progress.send_replace(match &frame {
             Some(Err(_)) => UploadWait::Client,
-            Some(Ok(frame)) if frame.is_data() && !rest.incoming.is_end_stream() => UploadWait::Instance,
+            Some(Ok(frame)) if frame.is_data() && !rest.is_end_stream() => UploadWait::Instance,
             _ => UploadWait::Response,
         });
         if let Some(idle) = &self.idle {
@@ -206,7 +206,7 @@ impl Exchange {
 }
 
 impl Reader for Exchange {
-    fn poll_frame(&mut self, rest: &mut Source, context: &mut Context<'_>) -> NextFrame {
+    fn poll_frame(&mut self, rest: &mut Incoming, context: &mut Context<'_>) -> NextFrame {
         if !self.may_pause {
             self.overdue_since.get_or_insert_with(clock::now);
         }
@@ -217,7 +217,7 @@ impl Reader for Exchange {
             Some(Err(error)) => error,
             frame => {
                 let trailers = frame.iter().flatten().find_map(Frame::trailers_ref);
-                if frame.is_none() || trailers.is_some() || rest.incoming.is_end_stream() {
+                if frame.is_none() || trailers.is_some() || rest.is_end_stream() {
                     let error = trailers.and_then(grpc_error);
                     if let Some((status, fault)) = error {
                         self.lease.count_late_error(status, fault);

@@ -1,6 +1,6 @@
 //! Sends one HTTP request to an instance, and to others if that fails.
 
-use super::body::{Body, BodyError, Source};
+use super::body::{Body, BodyError};
 use super::connections::{Owner, Undelivered};
 use super::endpoint::ConnectError;
 use super::exchange::{self, Exchange, Upload, UploadWait};
@@ -178,7 +178,6 @@ pub(super) async fn forward(
 
     let upstream = &mut upstream;
     let forwarding = forwarding.as_deref().unwrap_or(&DEFAULT_POLICY);
-    let body = Source { incoming: body };
     if let Some(version) = forwarding.version {
         headers::convert_request(&mut head, version, router.service());
     }
@@ -373,7 +372,7 @@ async fn attempt(
             if lease.awaited() == Some(UploadWait::Response) {
                 head.extensions.insert(CompleteUpload);
             }
-            let result = match Body::receive(Source { incoming: body }).await {
+            let result = match Body::receive(body).await {
                 Ok(body) => Ok(Exchange::respond(lease, sender, timer, Response::from_parts(head, body), upgrade)),
                 Err(source) => {
                     lease.failed(Fault::Broken);
