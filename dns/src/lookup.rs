@@ -44,10 +44,10 @@ impl<S: Source> Lookup<'_, S> {
         out: &mut Vec<u8>,
     ) -> Result<(), Needs> {
         let Self { key, settings, source } = *self;
-        let waiting = || Err(Needs::Part(key.scope.clone()));
+        let needs = |what: fn(Scope) -> Needs| Err(what(key.scope.clone()));
         let mut rows = match key.load_named(source) {
             Ok(Loaded::Rows(rows)) => rows,
-            Ok(Loaded::Missing) => return waiting(),
+            Ok(Loaded::Missing) => return needs(Needs::Part),
             Ok(Loaded::UnknownDatacenter) => return Ok(self.finish(question, Ok(()), rng, out)?),
             Err(unavailable) => return Ok(self.finish(question, Err(unavailable), rng, out)?),
         };
@@ -56,29 +56,24 @@ impl<S: Source> Lookup<'_, S> {
         if let Some(slots) = slots {
             self.assign_slots(question, slots, &rows, is_large);
         }
-        question.is_large = is_large && question.scope_slot.as_ref().is_none_or(|slot| slot.is_down.get().is_none());
-        if question.is_large {
-            return waiting();
+        if is_large && question.scope_slot.as_ref().is_none_or(|slot| slot.is_down.get().is_none()) {
+            return needs(Needs::Thread);
         }
 
         basis.is_down = self.is_down(question, &rows);
         let failover = (basis.is_down && key.may_fail_over()).then(|| key.load_failover(source, settings));
         match failover {
-            Some(Loaded::Missing) => return waiting(),
+            Some(Loaded::Missing) => return needs(Needs::Part),
             Some(Loaded::Rows(remote)) => {
-                question.is_large = slots.is_some() && self.is_large(&remote);
-                if !question.is_large {
-                    question.slot = None;
-                }
                 basis.has_aliases = true;
+                if slots.is_some() && self.is_large(&remote) {
+                    return needs(Needs::Thread);
+                }
+                question.slot = None;
                 rows = remote;
             }
-            Some(Loaded::UnknownDatacenter) | None => {
-                question.is_large = is_large && !question.slot.as_deref().is_some_and(Slot::has_answer);
-            }
-        }
-        if question.is_large {
-            return waiting();
+            _ if is_large && !question.slot.as_deref().is_some_and(Slot::has_answer) => return needs(Needs::Thread),
+            Some(Loaded::UnknownDatacenter) | None => {}
         }
 
         self.record(question, &rows, basis.is_down);
@@ -90,10 +85,9 @@ impl<S: Source> Lookup<'_, S> {
         let is_complete = partial.is_complete();
         let PartialAnswer { answer, stale, has_large_alias, .. } = partial;
         question.stale = stale;
-        question.is_large = has_large_alias;
         // The partial answer is discarded: `resolve` builds it again, and waits for its aliases.
         if !is_complete {
-            return waiting();
+            return needs(if has_large_alias { Needs::Thread } else { Needs::Part });
         }
         Ok(question.write_or_recurse(answer, settings, out)?)
     }
@@ -104,14 +98,9 @@ impl<S: Source> Lookup<'_, S> {
         Fetched { rows: self.key.fetch_named(self.source).await, began }
     }
 
-    /// Finds out whether the answer from these rows is large, and gives it a slot then.
-    pub(crate) fn classify(&self, question: &mut Question, slots: &Slots, fetched: &Fetched<S::Held>) {
-        if let Ok(Some(rows)) = &fetched.rows
-            && self.is_large(rows)
-        {
-            question.is_large = true;
-            self.assign_slots(question, slots, rows, true);
-        }
+    /// The fetched rows, if their answer is large.
+    pub(crate) fn large_rows<'a>(&self, fetched: &'a Fetched<S::Held>) -> Option<&'a S::Held> {
+        fetched.rows.as_ref().ok()?.as_ref().filter(|rows| self.is_large(rows))
     }
 
     /// Fetches the rows of a failover and of the names that the rows point to, and writes the reply. Additional records are
@@ -140,14 +129,13 @@ impl<S: Source> Lookup<'_, S> {
 
         let is_down = self.is_down(question, &rows);
         if is_down && key.may_fail_over() {
-            let remote = match key.fetch_failover(source, settings).await {
-                Err(Unavailable) if key.finds_retained(source, &rows) => None,
+            match key.fetch_failover(source, settings, &rows).await {
+                Ok(Some(remote)) => {
+                    question.slot = None;
+                    rows = remote;
+                }
+                Ok(None) => {}
                 Err(unavailable) => return self.finish(question, Err(unavailable), rng, out),
-                Ok(remote) => remote,
-            };
-            if let Some(remote) = remote {
-                question.slot = None;
-                rows = remote;
             }
         }
 
@@ -170,7 +158,7 @@ impl<S: Source> Lookup<'_, S> {
         if self.key.datacenter.is_some() { None } else { self.source.scope_version(rows, &self.key.scope) }
     }
 
-    fn assign_slots(&self, question: &mut Question, slots: &Slots, rows: &S::Held, is_large: bool) {
+    pub(crate) fn assign_slots(&self, question: &mut Question, slots: &Slots, rows: &S::Held, is_large: bool) {
         let Self { key, settings, source } = *self;
         // A prepared query has no pool, and counting its instances would render its template again.
         if (key.may_fail_over() && !is_large)

@@ -107,8 +107,6 @@ pub struct Question {
     pub(crate) client: Client,
     /// Whether the rows for its answer may be out of date.
     pub(crate) stale: bool,
-    /// Whether it is answered by a blocking thread, since the answer visits very many rows.
-    pub(crate) is_large: bool,
     /// Set for a repeated question about a large service.
     pub(crate) slot: Option<Arc<Slot>>,
     /// The same for the health of the whole service.
@@ -133,6 +131,8 @@ pub enum Outcome {
 pub enum Needs {
     /// The rows of this scope of the catalog; [`resolve`] fetches them and writes the reply.
     Part(Scope),
+    /// A blocking thread for [`resolve`], since the answer visits very many rows of this scope.
+    Thread(Scope),
     /// Other name servers; `Question::pass_on` or `Question::complete` then writes the reply.
     Recursion(Recursion),
 }
@@ -306,7 +306,6 @@ pub(crate) fn read_decoded(
         dnssec_ok,
         client,
         stale: false,
-        is_large: false,
         slot: None,
         scope_slot: None,
         arrival: 0,
@@ -502,7 +501,7 @@ impl Question {
             Needs::Recursion(Recursion::Hosts(answer, hosts)) => {
                 self.complete(answer, hosts.into_iter().map(|host| (host, HostLookup::default())), settings, out);
             }
-            Needs::Recursion(Recursion::Question) | Needs::Part(_) => self.fail(settings, out),
+            Needs::Recursion(Recursion::Question) | Needs::Part(_) | Needs::Thread(_) => self.fail(settings, out),
         }
     }
 

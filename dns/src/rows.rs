@@ -128,10 +128,7 @@ impl Key {
     ) -> Result<Option<S::Held>, Unavailable> {
         match self.fetch_named(source).await? {
             Some(local) if self.may_fail_over() && self.is_down(source, &local) => {
-                match self.fetch_failover(source, settings).await {
-                    Err(Unavailable) if self.finds_retained(source, &local) => Ok(Some(local)),
-                    remote => Ok(remote?.or(Some(local))),
-                }
+                Ok(self.fetch_failover(source, settings, &local).await?.or(Some(local)))
             }
             rows => Ok(rows),
         }
@@ -147,21 +144,26 @@ impl Key {
         }
     }
 
-    /// The rows of the datacenter that a prepared query fails over to. `None` if there is none.
+    /// The rows of the datacenter that a prepared query fails over to. `None` if there is none, or if it is unavailable
+    /// and `local` has retained instances.
     pub(crate) async fn fetch_failover<S: Source>(
         &self,
         source: &S,
         settings: &Settings,
+        local: &S::Held,
     ) -> Result<Option<S::Held>, Unavailable> {
         match self.load_failover(source, settings) {
             Loaded::Rows(remote) => Ok(Some(remote)),
             Loaded::UnknownDatacenter => Ok(None),
-            Loaded::Missing => source.fetch_remote(&settings.datacenter, &self.scope).await,
+            Loaded::Missing => match source.fetch_remote(&settings.datacenter, &self.scope).await {
+                Err(Unavailable) if self.finds_retained(source, local) => Ok(None),
+                remote => remote,
+            },
         }
     }
 
     /// Whether a prepared query that fails over still has local instances, which are retained ones.
-    pub(crate) fn finds_retained<S: Source>(&self, source: &S, rows: &S::Held) -> bool {
+    fn finds_retained<S: Source>(&self, source: &S, rows: &S::Held) -> bool {
         self.execution()
             .and_then(|execution| self.visible(source, rows).execute(&execution))
             .is_some_and(|(_, instances)| !instances.is_empty())

@@ -5,8 +5,8 @@
 //!
 //! A UDP query that needs no waiting is answered by the thread that received it (`udp.rs`), which applies the rate
 //! limit (`limiter.rs`) and reuses recent replies (`reply_cache.rs`). A query that must wait for rows or for a recursor
-//! is answered by a task, and one with a large answer by a blocking thread (`large.rs`). This file limits the number of waiting queries and the time to fetch rows. `resolver.rs`
-//! forwards queries to recursors, and caches their replies.
+//! is answered by a task, and one with a large answer by a blocking thread (`large.rs`). This file limits the number
+//! of waiting queries and the time to fetch rows. `resolver.rs` forwards queries to recursors, and caches their replies.
 //!
 //! Over TCP and TLS, each connection is a task (`tcp.rs`). hickory-server decodes each query into its `Request`, and
 //! `Handler` answers it. `outbox.rs` collects the responses to pipelined queries into one write.
@@ -218,7 +218,7 @@ impl<S: Source, F: CurrentSettings> Shared<S, F> {
     /// A permit to wait for `needs`; `None` if too many queries already do.
     fn try_permit(&self, question: &Question, needs: &Needs) -> Option<OwnedSemaphorePermit> {
         let permits = match needs {
-            Needs::Part(scope) if question.is_large => self.large_answers.places(scope),
+            Needs::Thread(scope) => self.large_answers.places(scope),
             Needs::Part(_) if question.may_be_remote() => &self.remote_fetches,
             Needs::Part(_) => &self.fetches,
             Needs::Recursion(_) => &self.recursions,
@@ -228,18 +228,20 @@ impl<S: Source, F: CurrentSettings> Shared<S, F> {
 
     /// Waits for what an answer needs, and writes the reply.
     async fn wait_and_respond(
-        self: &Arc<Self>,
+        &self,
         mut question: Box<Question>,
         needs: Needs,
         permit: OwnedSemaphorePermit,
         settings: &Arc<Settings>,
         out: &mut Vec<u8>,
     ) {
+        let is_large = matches!(needs, Needs::Thread(_));
         let key = match needs {
             Needs::Recursion(recursion) => return self.recurse(&question, recursion, settings, out).await,
-            Needs::Part(scope) => question.key(scope),
+            Needs::Part(scope) | Needs::Thread(scope) => question.key(scope),
         };
-        let resolved = tokio::time::timeout(FETCH_TIMEOUT, self.resolve(&mut question, key, settings, out)).await;
+        let resolving = self.resolve(&mut question, key, is_large, settings, out);
+        let resolved = tokio::time::timeout(FETCH_TIMEOUT, resolving).await;
         let finished = resolved.ok().flatten().unwrap_or_else(|| {
             message::finish(&question, Err(Unavailable), settings, self.source.now_unix(), &mut |_| 0, out)
         });
@@ -255,20 +257,20 @@ impl<S: Source, F: CurrentSettings> Shared<S, F> {
 
     /// Waits for the rows, and writes the reply. `None` if the runtime is shutting down.
     async fn resolve(
-        self: &Arc<Self>,
+        &self,
         question: &mut Question,
         key: Key,
+        is_large: bool,
         settings: &Arc<Settings>,
         out: &mut Vec<u8>,
     ) -> Option<Result<(), Recursion>> {
         let lookup = Lookup { key: &key, settings, source: &*self.source };
         // Rows that are loaded when its turn comes also answer the questions that wait behind it.
-        let fetched = if question.is_large { None } else { Some(lookup.fetch().await) };
-        if let Some(fetched) = &fetched {
+        let fetched = if is_large { None } else { Some(lookup.fetch().await) };
+        if let Some(rows) = fetched.as_ref().and_then(|fetched| lookup.large_rows(fetched)) {
             self.slots.expire(settings, self.source.now_unix());
-            lookup.classify(question, &self.slots, fetched);
-        }
-        if !question.is_large {
+            lookup.assign_slots(question, &self.slots, rows, true);
+        } else if !is_large {
             return Some(resolve(&lookup, question, fetched, out).await);
         }
 

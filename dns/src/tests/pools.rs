@@ -92,8 +92,7 @@ impl Listener {
     }
 
     fn resolve(&mut self, rows: &Rows, waiting: Outcome) -> Message {
-        let Outcome::Waits(mut question, Needs::Part(scope)) = waiting else { panic!("{waiting:?}") };
-        assert!(question.is_large);
+        let Outcome::Waits(mut question, Needs::Thread(scope)) = waiting else { panic!("{waiting:?}") };
         self.deferred += 1;
         let rng = &mut |bound| self.rng.below(bound);
         let mut out = Vec::new();

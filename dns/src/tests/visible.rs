@@ -111,7 +111,7 @@ fn only_a_very_large_service_leaves_the_receiving_thread() {
         message::respond_with_basis(read, Some(&Slots::default()), &settings, &source, &mut |_| 0, &mut out).0
     };
     assert!(matches!(respond("web.service.consul. A"), Outcome::Replied));
-    let Outcome::Waits(mut question, Needs::Part(scope)) = respond("large.service.consul. A") else {
+    let Outcome::Waits(mut question, Needs::Thread(scope)) = respond("large.service.consul. A") else {
         panic!("it was answered")
     };
     message::resolve(&mut question, scope, &settings, &source, async {}, &mut |_| 0, &mut out)
