@@ -278,7 +278,7 @@ fn behaviour(r: &Resolved) -> Value {
         "TxnMaxReqLen": r.limits.txn_max_req_len, "HTTPMaxConnsPerClient": r.limits.http_max_conns_per_client,
         "HTTPResponseHeaders": r.http_config.response_headers.iter().cloned().collect::<std::collections::BTreeMap<_, _>>(),
         "HTTPBlockEndpoints": r.http_config.block_endpoints, "DisableCoordinates": r.disable_coordinates,
-        "DisableGossip": r.disable_gossip,
+        "DisableGossip": !r.gossips,
         "AllowWriteHTTPFrom": r.http_config.write_from.iter().map(ToString::to_string).collect::<Vec<_>>(),
         "Telemetry": {"MetricsPrefix": r.telemetry.prefix, "DisableHostname": r.telemetry.hostname.is_empty(),
                       "AllowedPrefixes": prefixes(true), "BlockedPrefixes": blocked,

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 /// Returns a warning if the setting cannot work as it is given.
 pub(crate) fn apply(settings: &Settings<'_>, resolved: &mut Resolved) -> Option<String> {
-    if resolved.disable_gossip {
+    if !resolved.gossips {
         return address_warning(resolved);
     }
 
@@ -31,11 +31,6 @@ fn address_warning(resolved: &Resolved) -> Option<String> {
 }
 
 impl Resolved {
-    /// Whether the agent is a member of gossip.
-    pub const fn gossips(&self) -> bool {
-        !self.disable_gossip
-    }
-
     /// Whether gossip refuses those who lack its key.
     pub const fn requires_gossip_key(&self) -> bool {
         self.encrypt.is_some() && !self.gossip_plaintext.incoming
@@ -50,7 +45,7 @@ impl Resolved {
     /// `node_meta`, with the mark by which servers recognize an agent without gossip.
     pub fn marked_node_meta(&self) -> BTreeMap<String, String> {
         let mut meta = self.node_meta.clone();
-        if self.disable_gossip {
+        if !self.gossips {
             let (key, value) = NO_GOSSIP_META;
             meta.insert(key.to_owned(), value.to_owned());
         }
@@ -80,7 +75,7 @@ mod tests {
         ] {
             let config = crate::of(&format!(r#"data_dir = "/" bind_addr = "127.0.0.1" {text}"#));
             let found = config.warnings.iter().find(|warning| warning.contains("disable_gossip"));
-            assert_eq!((config.gossips(), found.is_some()), (gossips, warning.is_some()), "{text}");
+            assert_eq!((config.gossips, found.is_some()), (gossips, warning.is_some()), "{text}");
             assert!(found.zip(warning).is_none_or(|(found, warning)| found.starts_with(warning)), "{found:?}");
         }
     }

@@ -526,7 +526,7 @@ pub(crate) fn resolve(raw: &Raw, dev: bool, host: &Host, mut warnings: Vec<Strin
         },
         disable_keyring_file: settings.on("disable_keyring_file"),
         disable_coordinates: settings.on("disable_coordinates"),
-        disable_gossip: settings.on("disable_gossip") && !server,
+        gossips: server || !settings.on("disable_gossip"),
         mass_failure_brake: settings.on("mass_failure_brake"),
         acl: settings.acl(),
         tls: settings.tls(server, &mut warnings)?,

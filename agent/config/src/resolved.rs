@@ -79,8 +79,8 @@ pub struct Resolved {
     pub gossip_plaintext: Plaintext,
     pub disable_keyring_file: bool,
     pub disable_coordinates: bool,
-    /// Never set on a server.
-    pub disable_gossip: bool,
+    /// False for a client agent with `disable_gossip`.
+    pub gossips: bool,
     /// Whether a leader looks for other evidence when many agents fail in gossip at once.
     pub mass_failure_brake: bool,
 

@@ -98,7 +98,7 @@ impl Agent {
     pub fn new(parts: AgentComponents) -> Self {
         let AgentComponents { facts, mut gossip, mut role, mut owned } = parts;
         let config = &facts.config;
-        gossip.set_retry_join(&if config.gossips() { config.join.names() } else { config.server_names() });
+        gossip.set_retry_join(&if config.gossips { config.join.names() } else { config.server_names() });
 
         if let Some(role) = &mut role {
             role.set_trust(GossipTrust::new(&facts.config, facts.config.tls.rpc.verify_incoming));
@@ -240,7 +240,7 @@ impl Agent {
 
     fn join(&mut self, now: Instant, addresses: Vec<SocketAddr>, ticket: Ticket, kind: JoinKind) {
         self.joins.insert(ticket);
-        if self.facts.config.gossips() {
+        if self.facts.config.gossips {
             self.gossip.join_as(now, addresses, ticket, kind);
         } else {
             self.finish_join(ticket, Err("this agent has disable_gossip".to_owned()));
@@ -414,7 +414,7 @@ impl Agent {
         }
 
         if let Some(coordinate) = self.gossip.coordinate()
-            && self.facts.config.gossips()
+            && self.facts.config.gossips
         {
             self.registry.coordinate(now, coordinate);
         }

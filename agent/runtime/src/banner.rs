@@ -82,7 +82,7 @@ pub(crate) fn log(resolved: &Resolved, node_id: uuid::Uuid) {
 
 fn gossip(resolved: &Resolved) -> String {
     let addresses = &resolved.addresses;
-    if resolved.gossips() {
+    if resolved.gossips {
         reached(&addresses.cluster.lan, resolved.ports.serf_lan, addresses.advertise)
     } else {
         "off".to_owned()
@@ -91,7 +91,7 @@ fn gossip(resolved: &Resolved) -> String {
 
 fn encryption(resolved: &Resolved) -> &'static str {
     match resolved.encrypt.as_ref().map(|_| resolved.gossip_plaintext) {
-        _ if !resolved.gossips() => "no gossip to encrypt",
+        _ if !resolved.gossips => "no gossip to encrypt",
         None => "none",
         Some(plaintext) if plaintext.outgoing => "gossip has a key, but is sent in plain text",
         Some(plaintext) if plaintext.incoming => "gossip, but plain text is accepted",

@@ -53,7 +53,7 @@ fn own_node(config: &Resolved, id: Uuid) -> Node {
     meta.insert("consul-network-segment".to_owned(), String::new());
     meta.insert(VERSION_META.to_owned(), CONSUL_LEVEL.to_owned());
     // A member has it in its tags.
-    if !config.gossips() {
+    if !config.gossips {
         meta.insert("lictor-version".to_owned(), VERSION.to_owned());
     }
 

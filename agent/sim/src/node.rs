@@ -339,7 +339,7 @@ impl Node {
             config.encrypt = Some(key.clone());
             config.tls.server_name = Some("server.dc1.consul".to_owned());
         }
-        config.disable_gossip = !self.gossips;
+        config.gossips = self.gossips;
         config.reconnect_timeout = self.reconnect_timeout;
         config.services.extend(self.services.iter().cloned());
         config.addresses.advertise = self.ip;

@@ -76,7 +76,7 @@ impl Agent {
         if now < leaving.started + TAGS_TIMEOUT && self.registry.awaits_tags() {
             return;
         }
-        if !self.facts.config.gossips() && self.registry.remove_node(now) {
+        if !self.facts.config.gossips && self.registry.remove_node(now) {
             if now < leaving.started + GOSSIP_LEAVE_TIME {
                 return;
             }

@@ -161,7 +161,7 @@ impl ClientCache {
             let response = link.send(&request, READ_TIMEOUT).await;
             match &response {
                 // Behind a load balancer, the subscription may have another server at the same address.
-                Ok((update, _)) if update.stamp.age.is_zero() && host.facts().config.gossips() => {
+                Ok((update, _)) if update.stamp.age.is_zero() && host.facts().config.gossips => {
                     self.lock().note_current(server, Instant(sent))
                 }
                 // It may be too large to arrive in time. A subscription waits for it.

@@ -83,7 +83,7 @@ pub async fn serve<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static Ro
     if route.has(Property::SharedPort) {
         return (answer::not_found(&call.path), None);
     }
-    if route.has(Property::NeedsGossip) && host.facts().config.disable_gossip {
+    if route.has(Property::NeedsGossip) && !host.facts().config.gossips {
         return (Reply::text(400, NEEDS_GOSSIP), Some(route));
     }
     if route.has(Property::Troubles) {

@@ -387,7 +387,7 @@ async fn examine_servers<H: Host>(host: &H, mut servers: Vec<SocketAddr>) -> (Ve
     if !config.server && servers.is_empty() {
         found.push(Condition::new(ConditionKind::NoServers, "gossip lists no live server"));
     }
-    found.extend(connection_failure(&servers, &responses, config.gossips()));
+    found.extend(connection_failure(&servers, &responses, config.gossips));
     let has_cluster = !config.server || host.view().algorithm.is_some();
     let deciding = if config.server { &statuses[..1] } else { &statuses };
     if has_cluster && !deciding.is_empty() && !deciding.iter().any(|status| status.has_leader) {

@@ -97,8 +97,8 @@ impl Task {
     /// The tasks of an agent with this configuration.
     pub fn all(config: &Resolved) -> impl Iterator<Item = Self> + use<> {
         let tasks = [
-            (Self::Join, config.gossips()),
-            (Self::Servers, !config.gossips()),
+            (Self::Join, config.gossips),
+            (Self::Servers, !config.gossips),
             (Self::Registration, true),
             (Self::Dependencies, true),
             (Self::Conditions, true),
@@ -107,7 +107,7 @@ impl Task {
             (Self::Connections, !config.server),
             (Self::Trust, config.certifies_agents()),
             (Self::AgentCertificate, config.tls.auto_encrypt.take),
-            (Self::ServerAddresses, config.gossips() && config.auto_config.introduction.is_some()),
+            (Self::ServerAddresses, config.gossips && config.auto_config.introduction.is_some()),
             (Self::Acl, config.server && config.acl.enabled),
             (Self::Ca, config.server && config.connect),
             (Self::MeshBootstrap, config.server),
@@ -127,7 +127,7 @@ impl Task {
             (Self::Timeouts, config.server),
             // The leader's default policy and gossip settings may differ from this server's.
             (Self::ServerAdmission, config.server && config.acl.enabled),
-            (Self::GossipKeys, !config.gossips()),
+            (Self::GossipKeys, !config.gossips),
         ];
         tasks.into_iter().filter_map(|(task, applies)| applies.then_some(task))
     }

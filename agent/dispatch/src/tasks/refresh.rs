@@ -89,7 +89,7 @@ async fn candidates<H: Host>(host: &H, client: &impl RefreshClient) -> Vec<Socke
     let port = host.facts().config.ports.server;
     let mut servers = client.configured_servers().await;
     servers.extend(host.view().servers.iter().filter_map(|server| server.address.parse::<SocketAddr>().ok()));
-    if host.facts().config.gossips() {
+    if host.facts().config.gossips {
         servers.extend(
             host.state().servers().history().server_addresses().map(|gossip| SocketAddr::new(gossip.ip(), port)),
         );

@@ -80,7 +80,7 @@ pub fn federated_servers<H: Host>(host: &H) -> Vec<SocketAddr> {
     let federated: Vec<_> =
         local.members.iter().filter(|member| is_federated(member)).filter_map(ServerTags::of).collect();
     // Without gossip, an address may lead to any server.
-    let may_lead_to = |address, server: &ServerTags| server.rpc == address || !host.facts().config.gossips();
+    let may_lead_to = |address, server: &ServerTags| server.rpc == address || !host.facts().config.gossips;
     let mut addresses = servers::addresses(host);
     addresses.retain(|address| federated.iter().any(|server| may_lead_to(*address, server)));
     addresses

@@ -36,7 +36,7 @@ pub(super) fn serve(
 
     serve_dns(tasks, sockets.dns, reloadable);
 
-    if handle.facts.config.gossips() {
+    if handle.facts.config.gossips {
         tasks.spawn(gossip::receive(UdpSocket::from_std(sockets.gossip_udp)?, Arc::clone(handle)));
         let gossip_tcp = Listeners::from_std(sockets.gossip_tcp)?;
         tasks.spawn(gossip::serve(gossip_tcp, Arc::clone(handle), Arc::clone(gossip_responses)));

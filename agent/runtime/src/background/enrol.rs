@@ -343,7 +343,7 @@ struct ServerCandidates {
 /// The servers of `auto_config.server_addresses`, and then those of `retry_join`.
 async fn find_servers(facts: &Arc<Facts>, mdns: &MdnsDiscovery) -> Result<ServerCandidates, ResolveError> {
     let config = &facts.config;
-    if !config.gossips() {
+    if !config.gossips {
         let addresses = resolve_servers(&config.server_names(), facts, mdns).await?;
         return Ok(ServerCandidates { addresses, is_port_uncertain: false });
     }

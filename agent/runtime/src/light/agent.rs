@@ -97,7 +97,7 @@ impl LightAgent {
     }
 
     pub(super) fn set_members(&self, members: &Arc<[Member]>) {
-        if !self.dispatcher.facts().config.gossips() {
+        if !self.dispatcher.facts().config.gossips {
             return;
         }
         lock(&self.state_machine).assume_members(clock::now(), Arc::clone(members));
@@ -108,7 +108,7 @@ impl LightAgent {
     /// Starts the state machine, and the tasks of a client agent that talk to servers.
     pub fn start(&mut self) {
         self.tasks.spawn(run(Arc::clone(&self.state_machine), Arc::clone(&self.dispatcher)));
-        if !self.dispatcher.facts().config.gossips() {
+        if !self.dispatcher.facts().config.gossips {
             let resolver = ServerResolver::new(&self.dispatcher.handle.facts);
             self.spawn(|host| async move { drop(servers::run(&*host, &resolver, || {}).await) });
         }

@@ -97,7 +97,7 @@ impl Fleet {
 
     /// Tells the live servers that one agent, or each, is a member.
     pub async fn announce(&self, number: Option<usize>) -> Result<(), Error> {
-        if !self.config.gossips() {
+        if !self.config.gossips {
             return Ok(());
         }
         let member = number.and_then(|number| self.agents.get(number)).map(|member| member.id);

@@ -130,7 +130,7 @@ pub(crate) async fn discover(
     for entry in entries {
         match discover_one(entry, facts, mdns).await {
             // A port from a provider is that of gossip.
-            Ok(found) if entry.contains("provider=") && !facts.config.gossips() => {
+            Ok(found) if entry.contains("provider=") && !facts.config.gossips => {
                 hosts.extend(found.iter().map(|address| host_of(address).to_owned()));
             }
             Ok(found) => hosts.extend(found),

@@ -94,7 +94,7 @@ pub(crate) fn shared(listener: SharedListener) -> Result<(SharedListener, TcpLis
 /// Binds the port of the LAN pool, if the agent gossips.
 fn lan(config: &Resolved) -> Result<(Vec<TcpListener>, UdpSocket), BindError> {
     let address = config.addresses.serf_lan;
-    if config.gossips() {
+    if config.gossips {
         return gossip("gossip (TCP)", &config.addresses.cluster.lan, address, GOSSIP);
     }
     let error = |cause| BindError::Port { what: "gossip", address, remedy: remedy(&cause, address, GOSSIP), cause };

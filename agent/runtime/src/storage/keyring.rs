@@ -59,7 +59,7 @@ pub(crate) fn replaced_key(config: &Resolved) -> Option<Key> {
 pub(crate) fn load(config: &Resolved) -> Result<Vec<Key>, KeyringFileError> {
     let configured: Vec<Key> = config.encrypt.iter().cloned().collect();
     // An agent that has given up gossip and its key must not follow the rotation that withdraws that key.
-    if !config.gossips() && configured.is_empty() {
+    if !config.gossips && configured.is_empty() {
         return Ok(configured);
     }
 

@@ -102,7 +102,7 @@ pub(super) async fn examine(config: &Resolved, is_running: bool, report: &mut Re
 
     advertised_address(config, report);
     agent_tokens(config, report);
-    let members = if config.gossips() { members(config, report).await } else { Vec::new() };
+    let members = if config.gossips { members(config, report).await } else { Vec::new() };
     if let Some(tls) = tls {
         servers(config, &tls, members, report).await;
     }
@@ -170,7 +170,7 @@ fn advertised_address(config: &Resolved, report: &mut Report) {
     let bind = config.addresses.serf_lan.ip();
     let problem = if !is_own(address) {
         format!("{address} is not an address of this machine")
-    } else if config.gossips() && !bind.is_unspecified() && bind != address {
+    } else if config.gossips && !bind.is_unspecified() && bind != address {
         format!("the agent advertises {address}, but listens on {bind}")
     } else {
         return;
@@ -277,8 +277,7 @@ fn inquiry(config: &Resolved) -> Result<CompatibilityProbe, InquiryError> {
 async fn servers(config: &Resolved, tls: &Tls, members: Vec<SocketAddr>, report: &mut Report) {
     let port = config.ports.server;
     let mut servers: Vec<_> = members.iter().map(|member| SocketAddr::new(member.ip(), port)).collect();
-    let is_direct =
-        !config.gossips() || (config.auto_config.introduction.is_some() && config.join.retry_join.is_empty());
+    let is_direct = !config.gossips || (config.auto_config.introduction.is_some() && config.join.retry_join.is_empty());
     let names = if is_direct { static_names(config.server_names(), report) } else { Vec::new() };
     if !names.is_empty() {
         match join::resolve(&names, port).await {

@@ -137,7 +137,7 @@ impl ServerTable {
             Some(_) => {}
             None => {
                 self.rng = rng();
-                if !facts.config.gossips() {
+                if !facts.config.gossips {
                     self.dials = DialLimiter::without_gossip();
                 }
             }
@@ -145,7 +145,7 @@ impl ServerTable {
 
         self.members = Some(Arc::clone(members));
         self.is_server = facts.config.server;
-        if !facts.config.gossips() {
+        if !facts.config.gossips {
             return;
         }
 

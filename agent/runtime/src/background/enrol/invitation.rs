@@ -122,7 +122,7 @@ impl AgentInvitation for ConfiguredInvitation<'_> {
             Some(name) if name != self.config.node_name => Err(Failed::Refused(format!(
                 "the machine's ID has changed, so its name is now {name}: restart the agent"
             ))),
-            _ if !new.gossips() && self.config.gossips() => {
+            _ if !new.gossips() && self.config.gossips => {
                 let reason = "its new invitation is without gossip: restart it, and then replace the gossip key";
                 Err(Failed::Refused(reason.to_owned()))
             }
