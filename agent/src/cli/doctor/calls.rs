@@ -1,11 +1,11 @@
 //! What `doctor SERVICE` finds at the callers: the state of a caller's proxies, and the calls that sidecars have reported.
 
-use super::chain;
 use super::report::{Finding, Report, cause_lines};
 use super::service::{Catalog, LISTED_MAX};
 use crate::cli::client::Client;
 use crate::cli::traffic;
 use lictor_api::http::wire::traffic::{WireFlow, WireTraffic};
+use lictor_catalog::mesh::Chain;
 use lictor_catalog::model::folded;
 use std::collections::BTreeSet;
 
@@ -32,9 +32,15 @@ pub(super) fn examine_caller(client: &Client, caller: &str, report: &mut Report)
 }
 
 /// Lists the calls of the caller, or without one those that fail. Reports are optional, so their absence is only a note.
-pub(super) fn examine_traffic(client: &Client, name: &str, caller: Option<&str>, report: &mut Report) {
+pub(super) fn examine_traffic(
+    client: &Client,
+    name: &str,
+    chain: Option<Chain>,
+    caller: Option<&str>,
+    report: &mut Report,
+) {
     // In the mesh, calls are counted under the services that the chain leads to.
-    let targets = chain::of_service(client, name).into_iter().flat_map(|chain| chain.targets.into_values());
+    let targets = chain.into_iter().flat_map(|chain| chain.targets.into_values());
     let services = BTreeSet::from_iter(
         targets.map(|target| target.service).chain([name.to_owned()]).map(|name| folded(&name).into_owned()),
     );
@@ -86,4 +92,29 @@ fn failing_calls(flows: &[WireFlow], caller: Option<&str>) -> Option<Finding> {
     let remedy = "`lictor traffic SERVICE` names the instances that fail most. Read their logs and that of the caller's \
                   sidecar. Status 502 or 503 may come from a proxy or gateway that cannot reach its program.";
     (!lines.is_empty()).then(|| Finding::warning("calls-failing", "Calls fail", cause_lines(lines), remedy))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn denied_calls_fail_only_for_a_named_caller() {
+        let cause = |server_errors: u8, denied: u8, caller| {
+            let rates =
+                json!({"OK": 1, "ClientErrors": 0, "ServerErrors": server_errors, "Undelivered": 0, "Denied": denied});
+            let flow = json!({
+                "From": "web", "FromNode": "", "Service": "api", "To": "api", "TCP": false, "Sidecars": 1, "Rates": rates,
+                "Failing": server_errors + denied > 0, "P50": "", "P99": "", "LastFailure": "status 503",
+            });
+            failing_calls(&[serde_json::from_value(flow).unwrap()], caller).map(|finding| finding.cause)
+        };
+
+        let expected = Some("75 % of the calls from web to api: status 503".to_owned());
+        assert_eq!(cause(3, 0, None), expected);
+        assert_eq!(cause(0, 3, Some("web")), expected);
+        assert_eq!(cause(0, 3, None), None);
+        assert_eq!(cause(0, 0, Some("web")), None);
+    }
 }

@@ -11,6 +11,7 @@ use crate::cli::client::{self, Client, ClientError};
 use crate::cli::votes::{self, MonitoredCheck};
 use lictor_api::http::wire::WireTrouble;
 use lictor_base::nearest::nearest;
+use lictor_catalog::mesh::Chain;
 use lictor_catalog::model::{ConditionKind, Status};
 use lictor_client::Request;
 use lictor_client::rows::{Check, HealthEntry, Service};
@@ -118,15 +119,16 @@ pub(super) fn examine(
         return report;
     }
 
-    let (mut report, mut nodes) = look_up(client, &lookup, caller, &dns, access);
+    let chain = access.has_catalog.then(|| chain::of_service(client, &lookup.service));
+    let (mut report, mut nodes) = look_up(client, &lookup, caller, chain.as_ref(), &dns, access);
     if report.findings.iter().any(|finding| finding.name == "dns-differs") {
         client.block_on(async { tokio::time::sleep(SETTLE_TIME).await });
-        (report, nodes) = look_up(client, &lookup, caller, &dns, access);
+        (report, nodes) = look_up(client, &lookup, caller, chain.as_ref(), &dns, access);
     }
 
     related::add(machine.findings, &lookup.service, &nodes, &mut report);
-    if access.has_catalog {
-        calls::examine_traffic(client, &lookup.service, caller, &mut report);
+    if let Some(chain) = chain {
+        calls::examine_traffic(client, &lookup.service, chain.ok(), caller, &mut report);
     }
     report
 }
@@ -151,11 +153,12 @@ fn examine_votes(client: &Client, name: &str, report: &mut Report) {
     report.add(Finding::warning("checks-undecided", "Checks without a verdict", cause_lines(lines), remedy));
 }
 
-/// Also returns the nodes of the instances.
+/// Also returns the nodes of the instances. `chain` is `None` if no server responds.
 fn look_up(
     client: &Client,
     lookup: &Lookup,
     caller: Option<&str>,
+    chain: Option<&Result<Chain, ClientError>>,
     dns: &Listener,
     access: Access,
 ) -> (Report, BTreeSet<String>) {
@@ -187,11 +190,13 @@ fn look_up(
     });
 
     let is_local = dns.location == Location::Local;
-    match &catalog {
-        Some(catalog) if catalog.instances.is_empty() => {
-            if let Some(chain) = chain::of_service(client, name).ok().filter(chain::is_virtual) {
+    match catalog.as_ref().zip(chain) {
+        Some((catalog, chain)) if catalog.instances.is_empty() => {
+            if let Ok(chain) = chain
+                && chain::is_virtual(chain)
+            {
                 report.notes.push(format!("{name} has no instance, and its calls in the mesh go to other targets."));
-                chain::examine(client, &chain, caller, is_local, &mut report);
+                chain::examine(client, chain, caller, is_local, &mut report);
                 return (report, BTreeSet::new());
             }
             report.add(registration(client, name, access));
@@ -200,11 +205,11 @@ fn look_up(
                 return (report, BTreeSet::new());
             }
         }
-        Some(catalog) => {
+        Some((catalog, chain)) => {
             report.findings.extend(checks(catalog, dns.only_passing));
             if examine_connections(client, name, catalog, dns, &mut report) {
-                match chain::of_service(client, name) {
-                    Ok(chain) => chain::examine(client, &chain, caller, is_local, &mut report),
+                match chain {
+                    Ok(chain) => chain::examine(client, chain, caller, is_local, &mut report),
                     Err(error) => report.unexamined(format!("The discovery chain: {error}")),
                 }
             } else if caller.is_some() {
