@@ -51,7 +51,9 @@ pub enum EnrolmentError {
     Unsigned { node: NodeName, cause: String },
     #[error("auto_config.authorization: {0}")]
     Trust(#[from] JwtConfigError),
-    #[error("Failed JWT authorization: {0}")]
+    #[error(
+        "Failed JWT authorization: {0}: make a new invitation with `lictor secure join-token`, or a new intro_token"
+    )]
     Introduction(#[from] JwtError),
     #[error("Failed JWT claim assertion: {0}")]
     Assertion(String),
