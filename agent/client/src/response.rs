@@ -66,7 +66,11 @@ impl Response {
 
 impl From<Response> for ClientError {
     fn from(response: Response) -> Self {
-        let body = String::from_utf8_lossy(&response.body).trim_end().to_owned();
+        let body = match (response.status, &*response.body) {
+            // Like Consul, an agent gives no reason for this refusal.
+            (400, b"") => "a name may have an unprintable character, such as a line break".to_owned(),
+            (_, body) => String::from_utf8_lossy(body).trim_end().to_owned(),
+        };
         let missing_rule = response.header("x-lictor-missing-rule").map(str::to_owned);
         let is_outcome_unknown = outcome::is_unknown(response.status, response.header(outcome::HEADER), &response.body);
         Self::Status { status: response.status, body, missing_rule, is_outcome_unknown }

@@ -21,6 +21,8 @@ async fn every_verb_speaks_to_an_agent() {
     assert!(members.starts_with("Node") && members.contains("dev1") && members.contains("alive"), "{members}");
     assert_eq!(run(&["kv", "put", "a/b", "1"]), "Success! Data written to: a/b\n");
     assert_eq!(run(&["kv", "get", "a/b"]), "1\n");
+    let (code, _, error) = lictor(Some(&agent), &["kv", "delete", "a/b\n"]);
+    assert!(code == 1 && error.contains("such as a line break"), "{error}");
     assert!(run(&["kv", "get", "-detailed", "a/b"]).contains("ModifyIndex"));
     assert_eq!(run(&["kv", "get", "-keys", "a/"]), "a/b\n");
     let exported = run(&["kv", "export", "a/"]);
