@@ -41,7 +41,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let prefix = words.first().map_or("", String::as_str);
     // Also if it is empty, as from an unset variable: the cluster's own keys must not pass for saved ones.
     match matches.get_one::<String>("snapshot") {
-        Some(file) => Ok(to_json(&from_snapshot(Path::new(file), prefix)?)),
+        Some(file) => Ok(export(prefix, &from_snapshot(Path::new(file), prefix)?)),
         None => from_agent(&environment.client(matches)?, prefix, is_on(matches, "partial")),
     }
 }
@@ -88,7 +88,14 @@ fn from_agent(client: &Client, prefix: &str, allows_partial: bool) -> Result<Out
 
     let entries =
         rows.iter().map(|row| Entry { key: &*row.key, flags: row.flags, value: row.value.unwrap_or_default() });
-    Ok(to_json(&Vec::from_iter(entries)))
+    Ok(export(prefix, &Vec::from_iter(entries)))
+}
+
+/// Warns of a prefix without keys, which is probably mistyped.
+fn export<Text: Serialize>(prefix: &str, entries: &[Entry<Text>]) -> Output {
+    let is_unmatched = entries.is_empty() && !prefix.is_empty();
+    let stderr = if is_unmatched { format!("Warning: no key begins with {prefix:?}\n") } else { String::new() };
+    Output { stderr, ..to_json(entries) }
 }
 
 /// The entries as JSON, indented with tabs.

@@ -39,7 +39,8 @@ async fn every_verb_speaks_to_an_agent() {
     assert!(imported.lines().count() == 200 && imported.ends_with("Imported: n/199\n"), "{imported}");
     let listed: Vec<serde_json::Value> = serde_json::from_str(&run(&["kv", "export", "n/"])).unwrap();
     assert_eq!(listed.iter().map(|entry| entry["flags"].as_u64().unwrap()).sum::<u64>(), 199 * 100);
-    assert_eq!(run(&["kv", "export", "nothing"]), "[]\n");
+    let unmatched = (0, "[]\n".to_owned(), "Warning: no key begins with \"nothing\"\n".to_owned());
+    assert_eq!(lictor(Some(&agent), &["kv", "export", "nothing"]), unmatched);
     assert_eq!(run(&["services", "register", "-name=web", "-port=80"]), "Registered service: web\n");
     until("web in the catalog", async || (run(&["catalog", "services"]) == "consul\nweb\n").then_some(())).await;
     assert!(run(&["catalog", "nodes"]).contains("dev1"));
