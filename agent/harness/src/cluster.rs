@@ -275,12 +275,10 @@ impl Agent {
 
     /// A line of `/proc/PID/status`, such as `VmRSS`.
     pub fn memory_kib(&self, field: &str) -> Result<u64> {
-        self.process_field("status", field)
-    }
-
-    /// The bytes that the process has caused to be written to disks.
-    pub fn disk_bytes(&self) -> Result<u64> {
-        self.process_field("io", "write_bytes")
+        let text = self.process_file("status")?;
+        let value =
+            text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':')?.split_whitespace().next());
+        Ok(value.ok_or_else(|| format!("the process's status has no {field}"))?.parse()?)
     }
 
     /// The CPU time of the process, in steps of 10 ms.
@@ -294,13 +292,6 @@ impl Agent {
 
     fn process_file(&self, name: &str) -> Result<String> {
         Ok(fs::read_to_string(format!("/proc/{}/{name}", self.pid().ok_or("the agent does not run")?))?)
-    }
-
-    fn process_field(&self, file: &str, field: &str) -> Result<u64> {
-        let text = self.process_file(file)?;
-        let value =
-            text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':')?.split_whitespace().next());
-        Ok(value.ok_or_else(|| format!("the process's {file} has no {field}"))?.parse()?)
     }
 
     pub fn log(&self) -> PathBuf {

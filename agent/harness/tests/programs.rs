@@ -1,26 +1,11 @@
 //! Runs the drills and benchmarks briefly, and checks their output.
 
 use lictor_harness::example::{check, example, output};
-use std::process::Stdio;
 
 #[tokio::test]
 async fn proxies_get_only_the_endpoints_that_change() {
     let text = output(example("proxies", None, &["--streams", "20"]), 2).await;
     assert!(text.contains("one change to the last of 20 streams"), "{text}");
-}
-
-#[tokio::test]
-async fn watchers_are_woken_by_what_they_watch_alone() {
-    let text = output(example("watchers", None, &["--queries", "100", "--services", "50"]), 2).await;
-    check(
-        &text,
-        &[
-            "answers encoded for that change                            1\n",
-            "2000 watchers of a, 1000 writes to b: early answers        0\n",
-            "evaluations for them meanwhile                             0\n",
-            "one flap in a service of 1,000 instances, on the stream",
-        ],
-    );
 }
 
 #[tokio::test]
@@ -30,19 +15,6 @@ async fn growth_prints_a_line_for_each_watcher() {
         &text,
         &["200 nodes", "full reads", "no watcher", "everywhere?passing, gzip", "asked by DNS", "is down", "troubles"],
     );
-}
-
-#[tokio::test]
-async fn load_prints_a_rate_for_each_kind() {
-    let text = output(example("load", None, &["--seconds", "1", "--connections", "4"]), 2).await;
-    for kind in ["GET /v1/health", "PUT /v1/kv", "GET /v1/kv", "DNS SRV"] {
-        let line = text.lines().find(|line| line.starts_with(kind)).unwrap_or_else(|| panic!("no {kind} in\n{text}"));
-        let rate = line.split("/s ").next().unwrap().split_whitespace().last().unwrap();
-        assert!(rate.parse::<u32>().unwrap() > 0, "{line}");
-        check(line, &["p50", "p99", "p99.9"]);
-    }
-    let wrong = example("load", None, &["--seconds", "0"]).stderr(Stdio::null()).output().await.unwrap();
-    assert!(!wrong.status.success(), "no load is no measurement");
 }
 
 #[tokio::test]

@@ -401,7 +401,6 @@ impl World {
             if self.nodes[node].process.is_none() {
                 return;
             }
-            self.count_effect(node, &effect);
             self.charge_effect(node, &effect);
             self.apply_effect(node, effect);
         }

@@ -9,14 +9,10 @@ mod cluster;
 mod convergence;
 pub mod recovery;
 
-pub use crate::traffic::Load;
-
-use crate::{SECOND, World};
+use crate::SECOND;
 use cluster::{Cluster, SERVERS};
 use lictor_catalog::Command;
 use lictor_consensus::Algorithm;
-use std::collections::BTreeMap;
-use std::time::Duration;
 
 /// The share of the client agents that is restarted or lost at once is one in this many.
 const SHARE: usize = 20;
@@ -46,16 +42,6 @@ impl Scenario {
     /// In the order in which they run.
     pub const ALL: [Self; 5] =
         [Self::JoinWave, Self::Steady, Self::RollingRestart, Self::MassFailure, Self::ServerDeath];
-
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::JoinWave => "join wave",
-            Self::Steady => "steady",
-            Self::RollingRestart => "rolling restart",
-            Self::MassFailure => "5 % lost",
-            Self::ServerDeath => "leader killed",
-        }
-    }
 
     fn play(self, cluster: &mut Cluster) -> Result<(), String> {
         let clients: Vec<usize> = (SERVERS..cluster.world.nodes.len()).collect();
@@ -89,18 +75,10 @@ impl Scenario {
 #[derive(Clone, Copy, Debug)]
 pub struct Measurement {
     pub scenario: Scenario,
-    /// Simulated time until the catalogs, all client caches and all lists of members are right.
-    pub converged: Duration,
-    /// The same for catalogs and client caches alone, which is what applications see.
-    pub served: Duration,
     /// Log entries, without those of network coordinates.
     pub entries: u64,
-    pub coordinate_entries: u64,
-    /// Most log entries of any kind in one second.
-    pub peak_entries: u64,
-    pub total: Load,
-    /// For each count, its highest value in one second.
-    pub peak: Load,
+    /// The most requests in one second.
+    pub peak_requests: u64,
 }
 
 /// Runs all scenarios on a cluster of `agents` agents, servers included, and passes each measurement to `report`.
@@ -113,7 +91,7 @@ pub fn run(algorithm: Algorithm, seed: u64, agents: usize, mut report: impl FnMu
     }
     let mut cluster = Cluster::start(Cluster::world(algorithm, seed, agents - SERVERS))?;
     for scenario in Scenario::ALL {
-        let context = |problem| format!("{}, {agents} agents, seed {seed}: {problem}", scenario.name());
+        let context = |problem| format!("{scenario:?}, {agents} agents, seed {seed}: {problem}");
         report(measure(&mut cluster, scenario).map_err(context)?);
     }
     Ok(())
@@ -126,41 +104,17 @@ fn measure(cluster: &mut Cluster, scenario: Scenario) -> Result<Measurement, Str
     let first = cluster.world.logs.commands.len();
     scenario.play(cluster)?;
     cluster.wait(|cluster| convergence::served(cluster, begun))?;
-    let served = Duration::from_nanos(cluster.world.now - begun);
     cluster.wait(|cluster| convergence::complete(cluster, begun))?;
-    let measurement = summarize(&cluster.world, scenario, begun, first, served);
-    if scenario == Scenario::Steady {
-        let mut written = cluster.world.logs.commands[first..].iter().map(|agreed| &agreed.command);
-        if let Some(command) = written.find(|command| !is_coordinate(command)) {
-            return Err(format!("a steady cluster wrote {command:?}"));
-        }
+
+    let written = cluster.world.logs.commands[first..].iter().map(|agreed| &agreed.command);
+    let written = Vec::from_iter(written.filter(|command| !matches!(command, Command::Coordinate(_))));
+    if let (Scenario::Steady, Some(command)) = (scenario, written.first()) {
+        return Err(format!("a steady cluster wrote {command:?}"));
     }
+    let entries = written.len() as u64;
+    let measurement = Measurement { scenario, entries, peak_requests: cluster.world.peak_requests() };
+
     cluster.world.run(REST);
     convergence::no_false_failure(cluster, first)?;
     Ok(measurement)
-}
-
-/// `begun` and `first`: the time and the first log entry of the scenario.
-fn summarize(world: &World, scenario: Scenario, begun: u64, first: usize, served: Duration) -> Measurement {
-    let commands = &world.logs.commands[first..];
-    let mut per_second = BTreeMap::new();
-    for agreed in commands {
-        *per_second.entry(agreed.at / SECOND).or_default() += 1;
-    }
-    let coordinates = commands.iter().filter(|agreed| is_coordinate(&agreed.command)).count();
-    let fold = |with| world.traffic.values().fold(Load::default(), |all, second| all.combine(*second, with));
-    Measurement {
-        scenario,
-        converged: Duration::from_nanos(world.now - begun),
-        served,
-        entries: (commands.len() - coordinates) as u64,
-        coordinate_entries: coordinates as u64,
-        peak_entries: per_second.into_values().max().unwrap_or(0),
-        total: fold(u64::saturating_add),
-        peak: fold(u64::max),
-    }
-}
-
-const fn is_coordinate(command: &Command) -> bool {
-    matches!(command, Command::Coordinate(_))
 }

@@ -103,7 +103,7 @@ pub fn run(algorithm: Algorithm, seed: u64, agents: usize, fault: Fault) -> Resu
         sessions_lost: trial.applications.iter().map(|(_, application)| lock(application).sessions_lost).sum(),
         elections: world.leaders_seen.len() - leaders,
         handshakes: costs.handshakes,
-        peak_requests: world.traffic.values().map(|second| second.requests).max().unwrap_or(0),
+        peak_requests: world.peak_requests(),
         queue_delay_max: Duration::from_nanos(costs.delay_max),
     })
 }

@@ -34,7 +34,7 @@ fn without_a_leader_a_watcher_sends_less_than_one_request_a_second_and_the_subsc
                 assert!(ops.iter().all(|op| world.history[*op].reply.as_ref().unwrap().status == 500));
                 assert_eq!(world.subscribed_server(CLIENT), subscribed);
             }
-            world.traffic.range(begun..).map(|(_, load)| load.requests).sum::<u64>()
+            world.traffic.range(begun..).map(|(_, requests)| requests).sum::<u64>()
         };
         let added = requests(100) - requests(0);
         assert!((300..2_000).contains(&added), "seed {seed}: {added} requests in 30 s");

@@ -1,4 +1,4 @@
-//! The scenarios of the large cluster benchmark at a small size, and an agent that cannot be reached.
+//! The scenarios of a large cluster at a small size, and an agent that cannot be reached.
 
 use crate::cluster::settled;
 use crate::replay;
@@ -23,7 +23,7 @@ fn every_scenario_converges_with_work_in_proportion_to_the_agents() {
                 Scenario::ServerDeath => 1..=5,
             };
             assert!(entries.contains(&one.entries), "{one:?}");
-            assert!((1..=12 * AGENTS).contains(&one.peak.requests), "{one:?}");
+            assert!((1..=12 * AGENTS).contains(&one.peak_requests), "{one:?}");
         }
     });
 }

@@ -138,3 +138,42 @@ async fn a_client_agent_streams_through_whatever_server_there_is() {
     cluster.put(&server, "/v1/kv/app/b", "1").await.unwrap();
     reader.expect("set", "kv=app/", Some("app/b")).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn blocking_queries_ignore_other_services_and_share_one_encoding() {
+    const QUERIES: usize = 50;
+    let cluster = Cluster::new();
+    let telemetry = r#"-hcl=telemetry { prometheus_retention_time = "1h" disable_hostname = true }"#;
+    let agent = cluster.agent(1, "server1", &["-server", "-bootstrap-expect=1", telemetry]);
+    cluster.leader(std::slice::from_ref(&agent)).await;
+    let metric = async |name: &str| {
+        let (_, text) = cluster.get(&agent, "/v1/agent/metrics?format=prometheus").await.unwrap();
+        let value = text.lines().find_map(|line| line.strip_prefix(&format!("consul_{name} ")));
+        value.unwrap_or_else(|| panic!("no {name} in {text}")).parse::<usize>().unwrap()
+    };
+    let register = async |service: &str, port: u16| {
+        let body = json!({"Node": service, "Address": "10.0.0.1", "Service": {"Service": service, "Port": port}});
+        assert_eq!(cluster.put(&agent, "/v1/catalog/register", body.to_string()).await.unwrap().0, 200);
+    };
+
+    register("a", 1).await;
+    let current = cluster.http.get(agent.url("/v1/health/service/a")).send().await.unwrap();
+    let path = format!("/v1/health/service/a?index={}", current.headers()["x-consul-index"].to_str().unwrap());
+    let queries = futures_util::future::join_all((0..QUERIES).map(|_| cluster.get(&agent, &path)));
+    let changes = async {
+        until("queries that wait", async || (metric("rpc_queries_blocking").await == QUERIES).then_some(())).await;
+        let evaluations = metric("lictor_hub_evaluations").await;
+        for port in 1..=50 {
+            register("b", port).await;
+        }
+        assert_eq!(metric("lictor_hub_evaluations").await, evaluations);
+
+        let encodes = metric("lictor_hub_encodes").await;
+        register("a", 2).await;
+        encodes
+    };
+
+    let (responses, encodes) = tokio::join!(queries, changes);
+    assert!(responses.into_iter().all(|response| response.unwrap().1.contains(r#""Port":2"#)));
+    assert_eq!([metric("lictor_hub_encodes").await - encodes, metric("lictor_hub_early").await], [1, 0]);
+}
