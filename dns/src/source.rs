@@ -10,7 +10,7 @@ use std::ops::Deref;
 /// Provides the part of the catalog that is needed to answer a question.
 pub trait Source: Send + Sync + 'static {
     /// A store held for the time of one answer: a guard, an `Arc`, a `Box`.
-    type Held: Deref<Target = Store> + Send;
+    type Held: Deref<Target = Store> + Send + Sync;
 
     /// The store for this scope, without waiting; `None`: it must be fetched first.
     ///
