@@ -1,12 +1,15 @@
 import js from '@eslint/js';
+import globals from 'globals';
+
+const BROWSER = ['ui/**', 'agent/tests/whole/page/**'];
 
 export default [
   js.configs.recommended,
   {
+    // The second pattern is for scripts without an extension.
+    files: ['**/*.{js,mjs,cjs}', '**/!(*.*)'],
     languageOptions: { ecmaVersion: 2024 },
     rules: {
-      // TypeScript checks this, and knows the browser's globals.
-      'no-undef': 'off',
       curly: 'error',
       eqeqeq: ['error', 'always', { null: 'ignore' }],
       'id-length': ['error', { exceptions: ['x', 'y', '_'], properties: 'never' }],
@@ -20,4 +23,6 @@ export default [
       'prefer-const': 'error',
     },
   },
+  { files: BROWSER, languageOptions: { globals: globals.browser } },
+  { ignores: BROWSER, languageOptions: { globals: globals.node } },
 ];
