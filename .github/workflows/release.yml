@@ -23,7 +23,7 @@ jobs:
           apt-get install -qy build-essential ca-certificates curl dnsutils gcc-aarch64-linux-gnu git libc6-dev-arm64-cross lintian \
             musl-tools python3 qemu-user-static
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Check that the tag is the version of the program and of the chart
@@ -35,12 +35,12 @@ jobs:
         with:
           components: llvm-tools
           targets: x86_64-unknown-linux-musl, aarch64-unknown-linux-gnu
-      - uses: azure/setup-helm@v4
+      - uses: azure/setup-helm@v5
       - run: LICTOR_IMAGE=ghcr.io/${GITHUB_REPOSITORY,,} dist/build x86_64 aarch64
       - run: dist/check target/x86_64-unknown-linux-gnu/release
       - run: qemu-aarch64-static -L /usr/aarch64-linux-gnu target/aarch64-unknown-linux-gnu/release/lictor version
       - run: lintian --fail-on error target/dist/*.deb
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: linux
           path: target/dist
@@ -53,10 +53,10 @@ jobs:
       contents: write
       packages: write
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: linux
           path: target/dist
@@ -80,12 +80,15 @@ jobs:
     runs-on: macos-latest
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
+      - uses: actions/setup-python@v7
+        with:
+          python-version-file: .python-version
       - run: cargo build --release --locked --package lictor-agent --config profile.release.strip=true
       - run: python3 .ci/lib/dev_agent.py target/release/lictor
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: macos
           path: target/release/lictor
@@ -103,11 +106,11 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - if: matrix.system == 'apple'
-        uses: actions/download-artifact@v4
+        uses: actions/download-artifact@v8
         with:
           name: macos
           path: target/macos
