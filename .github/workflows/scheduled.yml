@@ -19,13 +19,13 @@ jobs:
           - script: windows
             packages: gcc-mingw-w64-x86-64-win32 wine wine64
             prepare: rustup target add x86_64-pc-windows-gnu
-          - script: autoscaling
+          - script: autoscaling/run
             binary: true
             packages: buildah busybox-static containerd debootstrap docker.io iptables runc tini
             prepare: cargo build --release --locked --package lictor-dist
-          - script: bridge
+          - script: bridge/run
             binary: true
-          - script: by-name
+          - script: by-name/run
             binary: true
             go: true
             java: true
@@ -34,12 +34,13 @@ jobs:
           - script: clients/run
             binary: true
             go: true
-          - script: clouds
+            prepare: rustup component add clippy
+          - script: clouds/run
             binary: true
           - script: decade
             binary: true
             packages: libfaketime
-          - script: docker
+          - script: docker/run
             binary: true
             packages: aardvark-dns buildah busybox-static containerd debootstrap docker.io iptables netavark podman runc tini
             prepare: cargo build --release --locked --package lictor-dist
@@ -49,14 +50,14 @@ jobs:
           - script: failover-managers
             binary: true
             packages: etcd-server patroni postgresql python3-etcd redis-server
-          - script: health
+          - script: health/run
             binary: true
             packages: mariadb-server pgbouncer postgresql redis-server
-          - script: kubernetes
+          - script: kubernetes/run
             binary: true
             packages: buildah busybox-static containerd debootstrap netavark runc tini
             prepare: cargo build --release --locked --package lictor-dist
-          - script: mesh-limits
+          - script: mesh-limits/run
             binary: true
           - script: no-gossip
             binary: true
@@ -64,7 +65,7 @@ jobs:
           - script: orchestrators
             binary: true
             packages: containernetworking-plugins iptables
-          - script: transparent
+          - script: transparent/run
             binary: true
             packages: busybox-static containerd docker.io iptables redis-server runc tini
           - script: mesh-recipes
@@ -73,16 +74,16 @@ jobs:
           # The gate skips it without root.
           - script: production
             binary: true
-          - script: recipes
+          - script: recipes/run
             binary: true
             go: true
             java: true
             packages: haproxy maven
             prepare: rustup component add clippy rustfmt
-          - script: runbooks
+          - script: runbooks/run
             binary: true
             packages: prometheus
-          - script: runbooks
+          - script: runbooks/run
             binary: true
             packages: prometheus
             # The upgrade from the latest release, and the rollback to it.
@@ -112,7 +113,7 @@ jobs:
           DEBIAN_FRONTEND: noninteractive
         run: |
           apt-get update -q
-          apt-get install -qy --no-install-recommends dnsutils iproute2 jq nftables python3-venv ${{ matrix.packages }}
+          apt-get install -qy --no-install-recommends dnsutils iproute2 jq nftables ${{ matrix.packages }}
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v7
         with:
@@ -122,9 +123,11 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      - uses: actions/setup-python@v7
-        with:
-          python-version-file: .python-version
+      # actions/setup-python has no builds for Debian. Only python3 is linked, since the environment also has its own openssl.
+      - name: Install Python
+        run: |
+          micromamba create --yes --quiet --prefix /opt/python --channel conda-forge "python=$(<.python-version)"
+          ln -s /opt/python/bin/python3 /usr/local/bin
       - uses: actions/setup-node@v7
         with:
           node-version: 26
