@@ -4,6 +4,7 @@ import base64
 import sys
 import threading
 import time
+from collections.abc import Callable
 
 import consul
 import consul.exceptions
@@ -12,7 +13,7 @@ HOST = sys.argv[1]
 c = consul.Consul(host=HOST)
 
 
-def until(what, found, seconds=10):
+def until[T](what: str, found: Callable[[], T], seconds: int = 10) -> T:
     end = time.monotonic() + seconds
     while time.monotonic() < end:
         if value := found():
@@ -21,7 +22,7 @@ def until(what, found, seconds=10):
     raise AssertionError(f"no {what} within {seconds} s")
 
 
-def raises(kind, call):
+def raises(kind: type[Exception], call: Callable[[], object]) -> str:
     try:
         call()
     except kind as error:
@@ -29,19 +30,19 @@ def raises(kind, call):
     raise AssertionError(f"no {kind.__name__} was raised")
 
 
-def later(call):
+def later(call: Callable[[], object]) -> threading.Timer:
     """Calls while the caller waits; a blocking query must see it."""
     timer = threading.Timer(0.3, call)
     timer.start()
     return timer
 
 
-def status():
+def status() -> None:
     assert c.status.leader() == f"{HOST}:8300"
     assert c.status.peers() == [f"{HOST}:8300"]
 
 
-def agent():
+def agent() -> None:
     me = c.agent.self()
     assert me["Config"]["NodeName"] == "one" and me["Config"]["Datacenter"] == "dc1"
     assert [member["Name"] for member in c.agent.members()] == ["one"]
@@ -71,7 +72,7 @@ def agent():
     assert c.agent.join(HOST)
 
 
-def catalog():
+def catalog() -> None:
     assert c.catalog.datacenters() == ["dc1"]
     assert c.catalog.register("far", "10.0.0.7", service={"ID": "db-1", "Service": "db", "Tags": ["main"], "Port": 5432},
                               check={"Name": "alive", "ServiceID": "db-1", "Status": "passing"})
@@ -88,7 +89,7 @@ def catalog():
     assert len(c.catalog.service("db")[1]) == 1
 
 
-def health():
+def health() -> None:
     until("passing web", lambda: c.health.service("web", passing=True)[1])
     assert c.health.service("db", tag="main")[1][0]["Service"]["ID"] == "db-1"
     assert c.health.service("db", filter_expr='Service.Port != 5432')[1] == []
@@ -99,7 +100,7 @@ def health():
     assert c.catalog.deregister("far")
 
 
-def kv():
+def kv() -> None:
     assert c.kv.put("a/1", "one") and c.kv.put("a/2", b"\x00\xff", flags=2**64 - 1)
     index, row = c.kv.get("a/1")
     assert row["Value"] == b"one"
@@ -116,7 +117,7 @@ def kv():
     assert c.kv.delete("a/", recurse=True) and c.kv.get("a/", recurse=True)[1] is None
 
 
-def session():
+def session() -> None:
     first = c.session.create(name="first", ttl=30, lock_delay=0)
     second = c.session.create("second", behavior="delete", checks=["serfHealth"], lock_delay=0)
     assert c.session.info(first)[1]["Name"] == "first"
@@ -138,8 +139,8 @@ def session():
     assert c.session.info(first)[1] is None
 
 
-def txn():
-    def op(verb, key, **more):
+def txn() -> None:
+    def op(verb: str, key: str, **more: object) -> dict[str, object]:
         return {"KV": {"Verb": verb, "Key": key, **more}}
 
     value = base64.b64encode(b"v").decode()
@@ -151,7 +152,7 @@ def txn():
     assert c.txn.put([op("get-tree", "t/"), op("delete-tree", "t/")])["Results"]
 
 
-def event():
+def event() -> None:
     index, _ = c.event.list()
     change = later(lambda: c.event.fire("deploy", body="seven"))
     _, events = c.event.list(index=index, wait="5s", name="deploy")
@@ -160,7 +161,7 @@ def event():
     assert events[-1]["Name"] == "deploy" and events[-1]["Payload"] == b"seven", events
 
 
-def query():
+def query() -> None:
     made = c.query.create("web", name="fast", onlypassing=True, tags=["v1"], ttl="10s")["ID"]
     assert [row["Name"] for row in c.query.list()] == ["fast"]
     assert c.query.get(made)[0]["Service"]["OnlyPassing"] is True
@@ -170,12 +171,12 @@ def query():
     assert c.query.delete(made) and c.query.list() == []
 
 
-def coordinate():
+def coordinate() -> None:
     assert [area["Datacenter"] for area in c.coordinate.datacenters()] == ["dc1"]
     assert isinstance(c.coordinate.nodes()[1], list)
 
 
-def operator():
+def operator() -> None:
     servers = c.operator.raft_config()["Servers"]
     assert [server["Node"] for server in servers] == ["one"] and servers[0]["Leader"]
     assert c.operator.autopilot_configuration()["CleanupDeadServers"] is True
@@ -185,7 +186,7 @@ def operator():
     assert c.operator.usage()["Usage"]["dc1"]["Nodes"] >= 1
 
 
-def snapshot():
+def snapshot() -> None:
     c.kv.put("kept", "yes")
     saved = c.snapshot.save()
     c.kv.put("kept", "no")
@@ -193,13 +194,13 @@ def snapshot():
     assert c.kv.get("kept")[1]["Value"] == b"yes"
 
 
-def connect():
+def connect() -> None:
     roots = c.connect.ca.roots()
     assert roots["Roots"][0]["RootCert"].startswith("-----BEGIN CERTIFICATE-----")
     assert c.agent.connect.ca.leaf("web")["CertPEM"].startswith("-----BEGIN CERTIFICATE-----")
 
 
-def acl():
+def acl() -> None:
     made = c.acl.policy.create(name="colours", rules={"key_prefix": {"colour/": {"policy": "write"}}})
     assert made["ID"] in [policy["ID"] for policy in c.acl.policy.list()]
     assert "colour/" in c.acl.policy.read(made["ID"])["Rules"]

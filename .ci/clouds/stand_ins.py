@@ -14,10 +14,10 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qsl, urlsplit
 
-import boto3  # type: ignore[import-not-found, import-untyped, unused-ignore]
-from cryptography import exceptions  # type: ignore[import-not-found, unused-ignore]
-from cryptography.hazmat.primitives import hashes, serialization  # type: ignore[import-not-found, unused-ignore]
-from cryptography.hazmat.primitives.asymmetric import padding, rsa  # type: ignore[import-not-found, unused-ignore]
+import boto3
+from cryptography import exceptions
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import padding, rsa
 
 MOTO, PORT, SERVER = sys.argv[1], int(sys.argv[2]), sys.argv[3]
 REGION = "eu-west-1"
