@@ -258,8 +258,9 @@ impl Site<'_> {
             program.clone_into(&mut server.program);
             server.start()?;
             self.has_caught_up(&self.servers[place]).await?;
-            if place == restore_after && place < last {
-                self.restore_whole(&self.clients[1], &saved).await?;
+            // A cluster from the origin may be below the feature level of a restore that takes only the data.
+            if place == restore_after && place < last && self.options.origin.is_none() {
+                self.restore(&self.clients[1], &saved).await?;
             }
         }
         program.clone_into(&mut self.operator.cluster.program);

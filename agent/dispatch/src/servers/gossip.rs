@@ -3,7 +3,6 @@
 use crate::host::{Host, perform};
 use lictor_api::call::AgentAction;
 use lictor_core::effect::Answer;
-use lictor_core::server::tags::ServerTags;
 use lictor_core::view::LocalView;
 use lictor_gossip::{Key, Member};
 use std::net::SocketAddr;
