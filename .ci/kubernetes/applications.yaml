@@ -5,7 +5,7 @@ metadata: {name: caller, labels: {app: caller}}
 spec:
   containers:
     - name: caller
-      image: registry.example.com/lictor:0.4.0
+      image: registry.example.com/lictor:0.5.0
       command: [sh, -c, 'touch /tmp/services; exec "$@" 2>/tmp/sidecar.log', sh, lictor, sidecar, -bind=$(POD_IP), -metrics=$(POD_IP):9102]
       args:
         - -http-proxy=4140
@@ -39,7 +39,7 @@ spec:
     spec:
       containers:
         - name: classic
-          image: registry.example.com/lictor:0.4.0
+          image: registry.example.com/lictor:0.5.0
           args: [sidecar, -name=classic, -port=8080, -address=$(POD_IP), -http-addr=lictor-client.lictor.svc:8500, -metrics=$(POD_IP):9102,
             --, sh, -c, "sleep 3; exec busybox httpd -f -p 8080 -h /srv"]
           lifecycle: {postStart: {exec: {command: [touch, /srv/index.html]}}}
@@ -59,7 +59,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
         - name: orders
-          image: registry.example.com/lictor:0.4.0
+          image: registry.example.com/lictor:0.5.0
           command:
             - sh
             - -ec

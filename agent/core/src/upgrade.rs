@@ -7,7 +7,7 @@ use uuid::Uuid;
 /// The lowest feature level at which this release writes, and that a server beside it must support.
 pub(crate) const LEVEL_MIN: u32 = 17;
 /// The release to which a server can be rolled back while the cluster has `LEVEL_MIN`.
-pub const PREVIOUS_RELEASE: &str = "0.4.0";
+pub(crate) const PREVIOUS_RELEASE: &str = "0.4.0";
 
 /// What an operator asks of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

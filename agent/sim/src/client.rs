@@ -6,7 +6,7 @@ use super::world::World;
 use base64::Engine as _;
 use bytes::Bytes;
 use lictor_api::call::{Call, Method, Params, Reply};
-use lictor_api::http::outcome;
+use lictor_base::outcome;
 use serde_json::Value;
 
 /// A call as written by a client: `/v1/kv/a?raw`.
@@ -105,11 +105,12 @@ impl World {
 /// The result that a reply means for the client.
 fn interpret(kind: &OpKind, reply: &Reply) -> OpResult {
     let text = || String::from_utf8_lossy(&reply.body).into_owned();
+    let is_unknown = reply.header(outcome::HEADER) == Some(outcome::UNKNOWN);
     match kind {
         OpKind::Other => OpResult::Replied,
         OpKind::Open | OpKind::Sequencer { .. } => match returned_id(reply) {
             Some(text) => OpResult::Given(text),
-            None if outcome::is_unknown(reply) => OpResult::Unknown,
+            None if is_unknown => OpResult::Unknown,
             None => OpResult::Failed(text()),
         },
         OpKind::Put { .. }
@@ -125,7 +126,7 @@ fn interpret(kind: &OpKind, reply: &Reply) -> OpResult {
             (200, _) if matches!(kind, OpKind::Renew { .. }) => OpResult::Acked(true),
             (404, _) if matches!(kind, OpKind::Renew { .. }) => OpResult::Acked(false),
             (409, _) => OpResult::Acked(false),
-            _ if outcome::is_unknown(reply) => OpResult::Unknown,
+            _ if is_unknown => OpResult::Unknown,
             _ => OpResult::Failed(text()),
         },
         OpKind::Get { .. } | OpKind::Wait { .. } => match reply.status {

@@ -28,14 +28,14 @@ impl Request for SaveBeforeRestoreRequest {
 pub type SavedFile = Option<(String, String)>;
 
 /// The cluster that a restore would change, from a state that a quorum has confirmed.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 pub struct RestoreTarget {
     /// The IDs of the cluster and its predecessors.
     pub clusters: Vec<Uuid>,
     /// The node IDs of its servers.
     pub servers: Vec<Uuid>,
     pub trust_domain: Option<Uuid>,
-    /// Unused, but 0.4.0 expects a field at this position.
+    /// Only 0.4.0 reads it, and refuses a restore of the data below level 17.
     pub feature_level: u32,
     /// The cluster is empty, or keeps its data only in memory.
     pub is_expendable: bool,

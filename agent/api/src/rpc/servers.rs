@@ -22,6 +22,7 @@ impl Request for ServersRequest {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ServerList {
     pub cluster: Lineage,
+    /// Unused, but 0.4.0 expects a field at this position.
     pub feature_level: u32,
     /// The caller's certificate is bound to a token from an enrolment, and this cluster has that token.
     pub has_enrolled_caller: bool,

@@ -9,7 +9,7 @@ use crate::forward::{CALL_TIMEOUT, RequestContext};
 use crate::host::{Attempt, Host};
 use crate::wan;
 use lictor_api::acl::{self, Caller};
-use lictor_api::call::{AgentAction, Call, Reply, WriteAnswer};
+use lictor_api::call::{AgentAction, Call, Method, Reply, WriteAnswer};
 use lictor_api::http::wire::CheckEndpoint;
 use lictor_api::http::{self, answer, audit, keyring};
 use lictor_catalog::mesh::IntentionChange;
@@ -75,7 +75,8 @@ pub(crate) fn action_response(answer: Answer, facts: &Facts, call: &Call) -> Att
         Answer::Keys { listed, holders } => keyring::keyring_response(&holders, listed, facts, call),
         Answer::Unserved(reason) => return Attempt::Unserved(reason),
         Answer::Applied(_) | Answer::ReadAt(_) | Answer::Unknown | Answer::DiskFailed => {
-            Reply::text(500, "the agent did not answer in time; look at its state before trying again")
+            let cause = "the agent did not answer in time";
+            if call.method == Method::Get { Reply::text(500, cause) } else { http::outcome::unknown(cause) }
         }
     })
 }

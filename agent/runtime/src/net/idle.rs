@@ -3,8 +3,8 @@
 use std::pin::Pin;
 use std::time::Duration;
 
-/// Serves a connection to its end, or gives it up when `has_request` is still false after `limit`. hyper's own timeouts start
-/// only when it knows the version of HTTP, which a silent client never reveals.
+/// Serves a connection to its end, or gives it up when `has_request` is still false after `limit`. hyper has no such timeout
+/// for HTTP/2, nor before it knows the version.
 pub(crate) async fn unless_silent(mut serving: Pin<&mut impl Future>, has_request: impl Fn() -> bool, limit: Duration) {
     if tokio::time::timeout(limit, &mut serving).await.is_err() && has_request() {
         serving.await;

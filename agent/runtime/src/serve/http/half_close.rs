@@ -1,7 +1,8 @@
 //! A client may close its sending side after a request, and still read the response (RFC 9112 §9.6). hyper either drops that
 //! response, or never notices a client that has abandoned a blocking query. So it learns of the end only once nothing is owed.
 //!
-//! hyper does not read while it has a further request. If the current one waits, the end is therefore looked for here.
+//! hyper does not read while it has a further request. So while the current one waits, `poll_flush` reads ahead to detect
+//! the end.
 
 use std::io;
 use std::pin::Pin;
@@ -10,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Maximum number of bytes that are read in search of the end.
+/// Maximum number of bytes that are read ahead.
 const AHEAD_MAX: usize = 32 << 10;
 
 /// The state of the current request. Neither flag is set before its body has arrived.
@@ -39,7 +40,7 @@ impl Progress {
 pub(super) struct HalfClose<S> {
     stream: S,
     progress: Arc<Progress>,
-    /// What was read in search of the end.
+    /// Input that [`Self::read_ahead`] has buffered.
     ahead: Vec<u8>,
     /// Whether hyper waits for input, and so notices the end itself.
     is_reading: bool,
