@@ -6,8 +6,8 @@ set -euo pipefail
 . "$(dirname "$0")/../lib/isolated.sh"
 # shellcheck source=.ci/lib/machines.sh
 . "$(dirname "$0")/../lib/machines.sh"
-# shellcheck source=.ci/runbooks/blocks.sh
-. "$(dirname "$0")/../runbooks/blocks.sh"
+# shellcheck source=.ci/lib/blocks.sh
+. "$(dirname "$0")/../lib/blocks.sh"
 [[ -n ${TEST_CGROUP-} ]] || fail "run .ci/autoscaling/run instead"
 size=$1
 work=$PWD
