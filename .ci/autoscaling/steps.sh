@@ -2,12 +2,8 @@
 # steps.sh SIZE: the steps of .ci/autoscaling/run, in the namespaces of engine.sh.
 # shellcheck disable=SC2029 # The commands for ssh are meant to be expanded here.
 set -euo pipefail
-# shellcheck source=.ci/lib/isolated.sh
 . "$(dirname "$0")/../lib/isolated.sh"
-# shellcheck source=.ci/lib/machines.sh
 . "$(dirname "$0")/../lib/machines.sh"
-# shellcheck source=.ci/lib/blocks.sh
-. "$(dirname "$0")/../lib/blocks.sh"
 [[ -n ${TEST_CGROUP-} ]] || fail "run .ci/autoscaling/run instead"
 size=$1
 work=$PWD

@@ -50,7 +50,6 @@ cgroup_manager = "cgroupfs"
 events_logger = "file"
 END
 
-# shellcheck source=.ci/lib/cgroup.sh
 . "$(dirname "$0")/cgroup.sh"
 trap 'remove_cgroup "/sys/fs/cgroup$TEST_CGROUP"' EXIT
 DOCKER_HOST=unix:///run/docker.sock "$@"

@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2154
-# Builds the image on a minimal Debian, in a storage of its own. Source it after isolated.sh, with `here` as the directory .ci.
+# Builds the image on a minimal Debian, in a storage of its own. Source it after isolated.sh.
 
 export CONTAINERS_STORAGE_CONF=$tools/containers/storage.conf CONTAINERS_CONF=$tools/containers/containers.conf
 export LICTOR_IMAGE=localhost/lictor:test

@@ -1,7 +1,8 @@
 # shellcheck shell=bash
 # Shared by the scripts that test against other programs: installs those, and runs the test without access to any network.
 
-tools=$(realpath -m "${LICTOR_TOOLS:-$(dirname "${BASH_SOURCE[0]}")/../../target/tools}")
+ci=$(realpath "$(dirname "${BASH_SOURCE[0]}")/..")
+tools=$(realpath -m "${LICTOR_TOOLS:-$ci/../target/tools}")
 
 # conda NAME PACKAGE...: installs packages of conda-forge in $tools/NAME, once.
 conda() {
@@ -91,7 +92,16 @@ debian() {
 # block PAGE HEADING [NUMBER]: prints that fenced block below a heading of the manual, by default the first.
 block() {
   awk -v heading="$2" -v number="${3:-1}" '/^#+ / && substr($0, index($0, " ") + 1) == heading { found = 1 }
-    found && /^```/ { fences++; next } fences == 2 * number - 1' "$(dirname "${BASH_SOURCE[0]}")/../../docs/$1" | grep .
+    found && /^```/ { fences++; next } fences == 2 * number - 1' "$ci/../docs/$1" | grep .
+}
+
+# step_block PAGE#ANCHOR NUMBER LANGUAGE: prints that block of a numbered step.
+step_block() {
+  awk -v anchor="${1#*#}" -v number="$2" -v fence="   \`\`\`$3" '
+    /^#+ / { heading = tolower($0); sub(/^#+ /, "", heading); gsub(/[^a-z ]/, "", heading); gsub(/ /, "-", heading); step = 0 }
+    /^[0-9]+\. / { step = $1 + 0 }
+    /^   ```/ { inside = heading == anchor && step == number && $0 == fence; next }
+    inside { print substr($0, 4) }' "$ci/../docs/${1%#*}"
 }
 
 # expect WHAT COMMAND...: runs a command once, and fails if it does.

@@ -32,7 +32,7 @@ run_block() {
 
 # Creates the bridge `lan`, on which this shell has the address 10.0.0.1.
 create_network() {
-  ln -s "$(dirname "${BASH_SOURCE[0]}")/systemctl.sh" bin/systemctl
+  ln -s "$ci/lib/systemctl.sh" bin/systemctl
   mkdir -p /etc/lictor.d
   ip link add lan address 02:00:00:00:00:01 type bridge
   ip address add 10.0.0.1/16 dev lan

@@ -1,9 +1,6 @@
 # shellcheck shell=bash disable=SC2154,SC2029 # The commands for ssh are meant to be expanded here.
 # The cluster of docs/production.md, and the means to run a runbook's steps on it. Source it after `isolate`.
-# shellcheck source=.ci/lib/machines.sh
 . "$ci/lib/machines.sh"
-# shellcheck source=.ci/lib/blocks.sh
-. "$ci/lib/blocks.sh"
 
 # The current servers' machines, by the number of their directory in `secure`.
 servers=([1]=s1 [2]=s2 [3]=s3)
