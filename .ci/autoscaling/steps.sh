@@ -2,17 +2,12 @@
 # steps.sh SIZE: the steps of .ci/autoscaling/run, in the namespaces of engine.sh.
 # shellcheck disable=SC2029 # The commands for ssh are meant to be expanded here.
 set -euo pipefail
-. "$(dirname "$0")/../lib/isolated.sh"
-. "$(dirname "$0")/../lib/machines.sh"
+. "$(dirname "$0")/../lib/cluster.sh"
 [[ -n ${TEST_CGROUP-} ]] || fail "run .ci/autoscaling/run instead"
 size=$1
 work=$PWD
 provisioners=$tools/provisioners
 
-# api PATH FILTER: fails if the filter's result is false or missing.
-api() {
-  curl -fsS --max-time 10 --cacert "$CONSUL_CACERT" -H "X-Consul-Token: $CONSUL_HTTP_TOKEN" "$CONSUL_HTTP_ADDR/v1/$1" | jq -er "$2"
-}
 has_instances() { prints "^$1\$" api 'health/service/web?passing' length; }
 name_of() { api "catalog/nodes?node-meta=lictor-hostname:$1" '.[].Node'; }
 tokens() { api acl/tokens 'map(.AccessorID) | sort[]'; }
@@ -20,15 +15,15 @@ has_tokens() { tokens | diff "$1" -; }
 await_servers() { await "three healthy voters" api operator/autopilot/health '.FailureTolerance == 1'; }
 
 start_servers() {
-  local server number
+  local server
   create_network
   for server in s1 s2 s3; do
     add_machine $server
     echo 'reconnect_timeout = "30s"' >$server/config/forget.hcl
   done
   printf '10.0.0.%d servers.example.com\n' 10 11 12 >>/etc/hosts
-  echo 'multi on' >/etc/host.conf
-  for number in 1 2 3; do run_block production.md "Start the servers" $number >>servers.log; done
+  start_cluster s{1..3}.example.com
+  load_environment
   cp "$CONSUL_CACERT" ca.pem
   CONSUL_CACERT=$work/ca.pem
   rm -r secure

@@ -34,12 +34,11 @@ build_images() {
 }
 
 start_api_server() {
-  kube-apiserver --etcd-servers=http://127.0.0.1:2379 --bind-address=$host --advertise-address=$host \
+  start_process api-server kube-apiserver --etcd-servers=http://127.0.0.1:2379 --bind-address=$host --advertise-address=$host \
     --service-cluster-ip-range=10.96.0.0/16 --authorization-mode=RBAC --tls-cert-file=ca.pem --tls-private-key-file=ca.key \
     --client-ca-file=ca.pem --service-account-issuer=https://$host --service-account-key-file=ca.key \
     --service-account-signing-key-file=ca.key --kubelet-client-certificate=admin.pem --kubelet-client-key=admin.key \
-    --kubelet-preferred-address-types=InternalIP >>api-server.log 2>&1 &
-  echo $! >api-server.pid
+    --kubelet-preferred-address-types=InternalIP
   await "the API server is ready" kubectl get --raw /readyz
 }
 

@@ -97,7 +97,7 @@ test_size() {
   lock_state() { get kv/lictor-sync/k8s-sync | jq 'del(.[].ModifyIndex)'; }
   lock_state >lock
   count=$(updates)
-  { kill -KILL "$(<api-server.pid)" && wait "$(<api-server.pid)"; } 2>/dev/null || true
+  stop_process api-server KILL
   start_api_server
   await "it has listed again" updated_since "$count"
   # While only the watch of nodes is down, the lock names the NodePort Service that depends on it.

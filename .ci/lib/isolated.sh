@@ -69,14 +69,28 @@ prints() {
   [[ $output =~ $1 ]]
 }
 
+declare -A processes=()
+
+# start_process NAME COMMAND...: runs a command in the background, with its output in NAME.log.
+start_process() {
+  "${@:2}" >>"$1.log" 2>&1 &
+  processes[$1]=$!
+}
+
+# stop_process NAME [SIGNAL]
+stop_process() {
+  kill "-${2:-TERM}" "${processes[$1]}"
+  wait "${processes[$1]}" 2>/dev/null || true
+}
+
 # certificate NAME SUBJECT OPTION...
 certificate() {
   openssl req -x509 -newkey rsa:2048 -nodes -days 1 -keyout "$1.key" -out "$1.pem" -subj "$2" "${@:3}" 2>>openssl.log
 }
 
 start_etcd() {
-  etcd --data-dir etcd --unsafe-no-fsync --listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379 \
-    --listen-peer-urls http://127.0.0.1:2380 >etcd.log 2>&1 &
+  start_process etcd etcd --data-dir etcd --unsafe-no-fsync --listen-client-urls http://127.0.0.1:2379 \
+    --advertise-client-urls http://127.0.0.1:2379 --listen-peer-urls http://127.0.0.1:2380
 }
 
 # debian: installs a minimal Debian with systemd in $tools/debian, once. It has no procps, on which the package must not rely.

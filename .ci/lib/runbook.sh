@@ -1,10 +1,13 @@
-# shellcheck shell=bash disable=SC2154,SC2029 # The commands for ssh are meant to be expanded here.
-# The cluster of docs/production.md, and the means to run a runbook's steps on it. Source it after `isolate`.
-. "$ci/lib/machines.sh"
+# shellcheck shell=bash disable=SC2029 # The commands for ssh are meant to be expanded here.
+# The cluster of docs/production.md, and the means to run a runbook's steps on it.
+
+# shellcheck source=lib/cluster.sh
+. "$(dirname "${BASH_SOURCE[0]}")/cluster.sh"
 
 # The current servers' machines, by the number of their directory in `secure`.
 servers=([1]=s1 [2]=s2 [3]=s3)
 clients=(web1 db1 app1)
+request_machine=web1
 # What the manual's s1, s2, s4, server4 and app1 stand for.
 server=s1 other=s2 added='' added_number=3 client=app1
 
@@ -70,16 +73,14 @@ try_step() {
   has_shown_output "$@"
 }
 
-# api PATH FILTER: reads through web1, and fails if the filter's result is false or missing.
-api() { ssh web1 "curl -sS --fail-with-body -m 10 -H 'X-Consul-Token: $CONSUL_HTTP_TOKEN' '127.0.0.1:8500/v1/$1'" | jq -er "$2"; }
 resolves() { prints '^1 1 5432 db1.node' ssh "$1" dig +short +tries=1 -p 8600 @127.0.0.1 db.service.consul SRV; }
 has_status() { lictor members | grep -E "^$1 +\S+ +$2"; }
 has_joined() { has_status "$1" alive && api "health/node/$1" 'any(.CheckID == "serfHealth" and .Status == "passing")' && resolves "$1"; }
-has_voters() {
+has_current_voters() {
   diff <(printf '%s\n' "${servers[@]}" | sort) <(lictor operator raft list-peers | awk '$5 == "true" { print $1 }' | sort) &&
     lictor operator autopilot state | grep '^Healthy: *true'
 }
-await_voters() { await "the voters are ${servers[*]}" has_voters; }
+await_voters() { await "the voters are ${servers[*]}" has_current_voters; }
 
 await_health() {
   local machine
@@ -91,12 +92,6 @@ await_health() {
 choose_server() {
   local names=("${servers[@]}")
   server=${names[RANDOM % ${#names[@]}]}
-}
-
-crash() {
-  local machine
-  for machine; do kill -KILL "$(<"$machine/agent.pid")"; done
-  for machine; do timeout 60 tail --pid="$(<"$machine/agent.pid")" --sleep-interval=0.1 --follow /dev/null; done
 }
 
 # enrol MACHINE COMMAND: starts a new machine with the command that `secure join-token` has printed.
@@ -114,24 +109,17 @@ create_tokens() {
 } >>steps.log
 
 create_cluster() {
-  local machine number
-  mkdir etc
-  cp -a /etc/{passwd,group,ld.so.cache,alternatives} etc 2>copy.log || true
-  mount --bind etc /etc
-  # A name may get several addresses. Programs read this file only once.
-  echo 'multi on' >/etc/host.conf
+  local machine
   # A step that fails ends the script with its output still redirected.
   exec 3>&2
   set -o errtrace
   trap '((BASH_SUBSHELL)) || { echo "FAILED: $BASH_COMMAND"; tail step.log; echo "See $work"; } >&3' ERR
-  create_network
-  for machine in "${servers[@]}" web1 db1; do add_machine "$machine"; done
+  create_machines "${servers[@]}" "${clients[@]}"
   ssh web1 python3 -m http.server -b 127.0.0.1 8080 >web.log 2>&1 &
   ssh db1 python3 -m http.server -b 127.0.0.1 5432 >db.log 2>&1 &
-  for number in 1 2 3; do run_block production.md "Start the servers" $number >>steps.log; done
-  rm -r s?/server?
-  run_block production.md "Add the client agents" >>steps.log
-  enrol app1 "$(lictor secure join-token -node=app1)"
+  start_cluster "${servers[@]/%/.example.com}"
+  load_environment
+  for machine in "${clients[@]}"; do add_client "$machine"; done
   lictor acl policy create -name=traffic -rules='key_prefix "traffic/" { policy = "write" }' >>steps.log
   create_tokens
   await_health

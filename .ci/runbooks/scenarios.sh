@@ -4,7 +4,6 @@
 
 accessor_of() { lictor acl token read -self -token="$1" -format=json | jq -er .AccessorID; }
 is_refused() { prints 'ACL not found|token does not exist' lictor acl token read -self -token="$1"; }
-address_of() { awk -v name="$1.example.com" '$2 == name { print $1 }' /etc/hosts; }
 invited_to() { jq -r '.auto_config.server_addresses[]' "${@/%//config/agent.json}"; }
 has_key() { grep -rqF -- "$2" "$1/lib/lictor"; }
 has_only_key() { diff <(echo "$1") <(lictor keyring -list | awk '/\[/ { print $1 }' | sort -u); }
@@ -22,7 +21,7 @@ restart_servers() {
 hasten_backups() { echo 'backups { interval = "3s" }' >"$1/config/test.hcl"; }
 
 add_server_machine() {
-  added=s$((${#pids[@]} + 1))
+  added=s$((${#machines[@]} + 1))
   added_number=$((added_number + 1))
   servers[added_number]=$added
   add_machine "$added"
@@ -190,7 +189,7 @@ connect_as() {
 is_accepted() { prints ESTABLISHED connect_as "$1" && ! prints alert connect_as "$1"; }
 
 scenario_replace_ca() {
-  local late=late${#pids[@]} invitation returned
+  local late=late${#machines[@]} invitation returned
   invitation=$(lictor secure join-token -node="$late")
   cp -RT "$server/config" former
   expect "a server's certificate is accepted" is_accepted former
@@ -237,7 +236,7 @@ scenario_service_token() {
 }
 
 scenario_second_operator() {
-  local guest=guest${#pids[@]}
+  local guest=guest${#machines[@]}
   step access-control.md#add-an-operator 1
   mkdir -p alice
   mv alice.token alice
@@ -282,7 +281,7 @@ scenario_lost_management_token() { recover_token access-control.md#recover-the-m
 scenario_destroyed_directory() {
   # Restarts of the client agents take the place of an hour's wait.
   tolerated='failed-writes failed-queries'
-  local guest=guest${#pids[@]} machine
+  local guest=guest${#machines[@]} machine
   rm -r secure
   unset "${!CONSUL_@}" LICTOR_SERVERS
   renumber_servers
