@@ -106,9 +106,8 @@ scenario_upgrade() {
 #!/bin/sh
 mkdir -p bin && ln -sf "$(cat lictor.deb)" bin/lictor
 END
-  if [[ $previous == "$binary" ]]; then
-    await "backups are on by default" compgen -G "$server/lib/lictor/backups/*/*.snap"
-  else
+  await "backups are on by default" compgen -G "$server/lib/lictor/backups/*/*.snap"
+  if [[ $previous != "$binary" ]]; then
     install_release upgrade "$binary"
     echo "rolling back"
     install_release rollback "$previous"
