@@ -43,7 +43,17 @@ create_machines() {
   cp -a /etc/{passwd,group,ld.so.cache,alternatives} etc 2>copy.log || true
   mount --bind etc /etc
   create_network
+  trap finish_machines EXIT
   for machine; do add_machine "$machine"; done
+}
+
+# The agents are not jobs of this shell, and would go on writing while `finish` removes their files.
+finish_machines() {
+  local status=$? machine
+  for machine in "${!machines[@]}"; do
+    if [[ -f $machine/agent.pid ]]; then crash "$machine" 2>/dev/null || true; fi
+  done
+  finish $status
 }
 
 # Creates the bridge `lan`, on which this shell has the address 10.0.0.1. Needs a private /etc.
