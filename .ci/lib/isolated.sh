@@ -1,7 +1,8 @@
 # shellcheck shell=bash
 # Shared by the scripts that test against other programs: installs those, and runs the test without access to any network.
 
-tools=$(realpath -m "${LICTOR_TOOLS:-$(dirname "${BASH_SOURCE[0]}")/../../target/tools}")
+ci=$(realpath "$(dirname "${BASH_SOURCE[0]}")/..")
+tools=$(realpath -m "${LICTOR_TOOLS:-$ci/../target/tools}")
 
 # conda NAME PACKAGE...: installs packages of conda-forge in $tools/NAME, once.
 conda() {
@@ -68,14 +69,28 @@ prints() {
   [[ $output =~ $1 ]]
 }
 
+declare -A processes=()
+
+# start_process NAME COMMAND...: runs a command in the background, with its output in NAME.log.
+start_process() {
+  "${@:2}" >>"$1.log" 2>&1 &
+  processes[$1]=$!
+}
+
+# stop_process NAME [SIGNAL]
+stop_process() {
+  kill "-${2:-TERM}" "${processes[$1]}"
+  wait "${processes[$1]}" 2>/dev/null || true
+}
+
 # certificate NAME SUBJECT OPTION...
 certificate() {
   openssl req -x509 -newkey rsa:2048 -nodes -days 1 -keyout "$1.key" -out "$1.pem" -subj "$2" "${@:3}" 2>>openssl.log
 }
 
 start_etcd() {
-  etcd --data-dir etcd --unsafe-no-fsync --listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379 \
-    --listen-peer-urls http://127.0.0.1:2380 >etcd.log 2>&1 &
+  start_process etcd etcd --data-dir etcd --unsafe-no-fsync --listen-client-urls http://127.0.0.1:2379 \
+    --advertise-client-urls http://127.0.0.1:2379 --listen-peer-urls http://127.0.0.1:2380
 }
 
 # debian: installs a minimal Debian with systemd in $tools/debian, once. It has no procps, on which the package must not rely.
@@ -91,7 +106,16 @@ debian() {
 # block PAGE HEADING [NUMBER]: prints that fenced block below a heading of the manual, by default the first.
 block() {
   awk -v heading="$2" -v number="${3:-1}" '/^#+ / && substr($0, index($0, " ") + 1) == heading { found = 1 }
-    found && /^```/ { fences++; next } fences == 2 * number - 1' "$(dirname "${BASH_SOURCE[0]}")/../../docs/$1" | grep .
+    found && /^```/ { fences++; next } fences == 2 * number - 1' "$ci/../docs/$1" | grep .
+}
+
+# step_block PAGE#ANCHOR NUMBER LANGUAGE: prints that block of a numbered step.
+step_block() {
+  awk -v anchor="${1#*#}" -v number="$2" -v fence="   \`\`\`$3" '
+    /^#+ / { heading = tolower($0); sub(/^#+ /, "", heading); gsub(/[^a-z ]/, "", heading); gsub(/ /, "-", heading); step = 0 }
+    /^[0-9]+\. / { step = $1 + 0 }
+    /^   ```/ { inside = heading == anchor && step == number && $0 == fence; next }
+    inside { print substr($0, 4) }' "$ci/../docs/${1%#*}"
 }
 
 # expect WHAT COMMAND...: runs a command once, and fails if it does.
