@@ -5,7 +5,7 @@ import socket
 import threading
 from pathlib import Path
 
-from cluster import AGENT, SERVERS, Cluster, counters, expect, run, until, wait
+from mesh import AGENT, SERVERS, Cluster, counters, expect, run, until, wait
 from namespace import Namespace
 
 WEB = "172.30.0.2"

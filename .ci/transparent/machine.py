@@ -4,7 +4,7 @@ import os
 import shutil
 from pathlib import Path
 
-from cluster import Cluster, expect, run, until, wait
+from mesh import Cluster, expect, run, until, wait
 from namespace import Namespace
 
 # The machine has both of these addresses, and `other` is its neighbour.

@@ -6,7 +6,7 @@ import sys
 import acceptance
 import machine
 import scale
-from cluster import Cluster
+from mesh import Cluster
 
 ACCEPTANCE = [machine.test, acceptance.test]
 PARTS = {"acceptance": ACCEPTANCE, "scale": [scale.measure], "all": [*ACCEPTANCE, scale.measure]}

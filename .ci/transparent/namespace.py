@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from cluster import Cluster, run, wait
+from mesh import Cluster, run, wait
 
 
 class Namespace:

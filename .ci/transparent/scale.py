@@ -5,7 +5,7 @@ import time
 import urllib.request
 from pathlib import Path
 
-from cluster import SERVERS, Cluster, counters, expect, until, wait
+from mesh import SERVERS, Cluster, counters, expect, until, wait
 
 SERVICES = 500
 ADMIN_PORT = 19100
