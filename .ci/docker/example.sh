@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
 # The step `example` of .ci/docker/run: runs the commands of the manual's Compose application.
 set -euo pipefail
-# shellcheck source=.ci/lib/isolated.sh
 . "$(dirname "$0")/../lib/isolated.sh"
 ln -s "$(dirname "$0")/../../examples" examples
 mkdir -p ~/.docker/cli-plugins

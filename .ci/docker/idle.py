@@ -1,16 +1,14 @@
 """The step `idle` of `.ci/docker/run`: tests the cost of a sync with 500 idle containers, which are copies of a recorded one."""
 
-import http.server
 import json
 import os
-import re
 import socket
-import threading
 import time
 import urllib.parse
 from pathlib import Path
 
-from host import NODE, api, catalog, run, spawn, start_cluster, sync_command, within
+from harness import QuietHandler, Server, memory_mib, run, spawn, start_thread, within
+from host import NODE, catalog, start_cluster, sync_command
 
 COUNT = 500
 SECONDS = 60
@@ -22,7 +20,7 @@ IDS = [f"{number:064x}" for number in range(COUNT)]
 LABELS = {"SERVICE_NAME": "web"} | {f"com.docker.compose.label-{number}": "x" * 32 for number in range(10)}
 
 
-def responses():
+def responses() -> dict[str, bytes]:
     inspection = json.loads((RECORDINGS / "docker_healthy.json").read_text())
     inspection["Config"]["Labels"] = LABELS
     summary = json.loads((RECORDINGS / "docker_list.json").read_text())[-1]
@@ -32,10 +30,10 @@ def responses():
     return {path: json.dumps(body).encode() for path, body in bodies.items()} | {"/_ping": b"OK"}
 
 
-class Engine(http.server.BaseHTTPRequestHandler):
+class Engine(QuietHandler):
     bodies = responses()
 
-    def do_GET(self):
+    def do_GET(self) -> None:
         self.send_response(200)
         self.send_header("Api-Version", "1.41")
         self.end_headers()
@@ -44,7 +42,7 @@ class Engine(http.server.BaseHTTPRequestHandler):
         else:
             self.wfile.write(self.bodies[self.path])
 
-    def send_healthchecks(self):
+    def send_healthchecks(self) -> None:
         filters = json.loads(urllib.parse.parse_qs(self.path.partition("?")[2])["filters"][0])
         prefixes = tuple(filters.get("event", [""]))
         for id in IDS * 20:
@@ -53,45 +51,33 @@ class Engine(http.server.BaseHTTPRequestHandler):
                     self.wfile.write(json.dumps({"Action": action, "Actor": {"ID": id, "Attributes": LABELS}}).encode() + b"\n")
                 time.sleep(HEALTHCHECK_SECONDS / COUNT / 3)
 
-    def log_message(self, *_):
-        pass
 
-
-class Server(http.server.ThreadingHTTPServer):
-    request_queue_size = 128
-
-
-def accept_checks():
+def accept_checks() -> None:
     with socket.create_server((NODE, 8080), backlog=COUNT) as listener:
         while True:
             listener.accept()[0].close()
 
 
-def cpu_seconds(pid):
+def cpu_seconds(pid: int) -> float:
     fields = Path(f"/proc/{pid}/stat").read_text().split()
     return (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
 
 
-def memory_mib(pid, field):
-    return int(re.search(rf"{field}:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())[1]) / 1024
-
-
 run("ip", "address", "add", NODE, "dev", "lo")
-start_cluster()
-engine = Server(("127.0.0.1", 0), Engine)
-for task in [engine.serve_forever, accept_checks]:
-    threading.Thread(target=task, daemon=True).start()
+agent = start_cluster()
+engine = Server(Engine)
+start_thread(accept_checks)
 os.environ["DOCKER_HOST"] = f"tcp://127.0.0.1:{engine.server_port}"
 sync = spawn("sync", *sync_command())
-within(120, f"{COUNT} instances pass", lambda: len(api("health/service/web?passing")) == COUNT)
+within(120, f"{COUNT} instances pass", lambda: len(agent.get("health/service/web?passing")) == COUNT)
 time.sleep(15)
 
-before = catalog()
+before = catalog(agent)
 start = cpu_seconds(sync.pid)
 time.sleep(SECONDS)
 percent = (cpu_seconds(sync.pid) - start) / SECONDS * 100
-peak = memory_mib(sync.pid, "VmHWM")
-heap = memory_mib(sync.pid, "RssAnon")
+peak = memory_mib("sync", "VmHWM")
+heap = memory_mib("sync", "RssAnon")
 print(f"{COUNT} idle containers for {SECONDS} s: {percent:.2f} % of a core; at most {peak:.1f} MiB resident since the start, now {heap:.1f} MiB of heap")
-assert catalog() == before, "the catalog was written"
+assert catalog(agent) == before, "the catalog was written"
 assert percent <= 1 and peak <= 30, "the limits are 1 % and 30 MiB, for a release build"

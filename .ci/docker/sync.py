@@ -5,33 +5,21 @@ import json
 import os
 import shutil
 import signal
-import subprocess
 import sys
 import time
-import urllib.request
+from collections.abc import Iterator
 from pathlib import Path
 
-from host import (
-    NODE,
-    api,
-    catalog,
-    create_token,
-    run,
-    spawn,
-    start_agent,
-    start_cluster,
-    sync_command,
-    within,
-)
+from harness import Json, fetch, kill, run, spawn, stop, within
+from host import NODE, catalog, start_cluster, sync_command
 
 ENGINE = sys.argv[1]
 SOCKET = os.environ["DOCKER_HOST"]
 IMAGE = "localhost/web-image:1"
 HEALTHCHECK = ["--health-cmd=test ! -e /tmp/bad", "--health-interval=1s", "--health-retries=1"]
-processes = {}
 
 
-def engine(*arguments):
+def engine(*arguments: str) -> str:
     output = run(ENGINE, *arguments)
     # The MAC address of Podman's bridge changes with its containers. The others learn the new one from the next ARP request.
     if ENGINE == "podman":
@@ -39,37 +27,28 @@ def engine(*arguments):
     return output
 
 
-def start_engine():
+def start_engine() -> None:
     command = ["dockerd", "--host"] if ENGINE == "docker" else ["podman", "system", "service", "--time=0"]
-    processes["engine"] = spawn("engine", *command, SOCKET)
+    spawn("engine", *command, SOCKET)
     ping = ["curl", "--fail", "--unix-socket", SOCKET.removeprefix("unix://"), "http://engine/_ping"]
-    within(60, "the engine is up", lambda: subprocess.run(ping, capture_output=True, check=False).returncode == 0)
+    within(60, "the engine is up", lambda: run(*ping, code=None) == "OK")
 
 
-def import_image():
+def import_image() -> None:
     for directory in ["bin", "tmp"]:
         os.makedirs(f"image/{directory}")
-    shutil.copy(shutil.which("busybox"), "image/bin")
+    shutil.copy("/bin/busybox", "image/bin")
     for program in ["sh", "httpd", "test", "touch", "rm", "sleep"]:
         os.symlink("busybox", f"image/bin/{program}")
     run("tar", "-C", "image", "-cf", "image.tar", ".")
     engine("import", "image.tar", IMAGE)
 
 
-def start_sync(*flags):
-    processes["sync"] = spawn("sync", *sync_command("-log-level=debug", *flags))
+def start_sync(*flags: str) -> None:
+    spawn("sync", *sync_command("-log-level=debug", *flags))
 
 
-def stop(name, kill=False):
-    process = processes.pop(name)
-    if kill:
-        process.kill()
-    else:
-        process.terminate()
-    return process.wait(60)
-
-
-def start(name, *options, delay=0, **settings):
+def start(name: str, *options: str, delay: float = 0, **settings: str) -> None:
     """Starts a web server that responds with its name, and only notes SIGTERM. Each setting becomes a label."""
     labels = [f"--label=SERVICE_{key}={value}" for key, value in ({"NAME": "web"} | settings).items() if value]
     script = f"echo {name} >/tmp/index.html; echo admin >/bin/index.html; sleep {delay}; httpd -p 9090 -h /bin; httpd -h /tmp; "
@@ -78,78 +57,76 @@ def start(name, *options, delay=0, **settings):
     engine("run", *common, *(options or ["-p80"]), *labels, IMAGE, "/bin/sh", "-c", script)
 
 
-def remove(*names):
+def remove(*names: str) -> None:
     engine("rm", "--force", *(["--time=0"] if ENGINE == "podman" else []), *names)
 
 
-def await_health(name, status):
-    def has_status():
+def inspect(name: str) -> Json:
+    return json.loads(engine("inspect", name))[0]
+
+
+def await_health(name: str, status: str) -> None:
+    def has_status() -> object:
         # Podman needs systemd to run health checks on its own.
         if ENGINE == "podman":
-            subprocess.run(["podman", "healthcheck", "run", name], capture_output=True, check=False)
-        return json.loads(engine("inspect", name))[0]["State"]["Health"]["Status"] == status
+            run("podman", "healthcheck", "run", name, code=None)
+        return inspect(name)["State"]["Health"]["Status"] == status
 
     within(30, f"(the engine reports {status})", has_status)
 
 
-def dig(name, kind):
-    return run("dig", "+short", "+tcp", "-p8600", "@127.0.0.1", name, kind).splitlines()
+def resolve(service: str = "web") -> list[str]:
+    records = [record.split() for record in agent.dig("+tcp", f"{service}.service.consul", "SRV")]
+    return [f"{agent.dig('+tcp', target, 'A')[0]}:{port}" for _, _, port, target in records]
 
 
-def resolve(service="web"):
-    records = [record.split() for record in dig(f"{service}.service.consul", "SRV")]
-    return [f"{dig(target, 'A')[0]}:{port}" for _, _, port, target in records]
-
-
-def fetch(address, path="", **headers):
-    request = urllib.request.Request(f"http://{address}/{path}", headers=headers)
-    return urllib.request.urlopen(request, timeout=1).read().decode().strip()
-
-
-def reached(service="web"):
+def reached(service: str = "web") -> list[str]:
     """The containers that respond at the service's SRV records."""
-    return sorted(fetch(address) for address in resolve(service))
+    return sorted(fetch(f"http://{address}/", 1) for address in resolve(service))
 
 
-def instances():
-    return catalog()[0]
+def instances() -> Json:
+    return catalog(agent)[0]
 
 
-def log():
+def log() -> str:
     return Path("sync.log").read_text()
 
 
 @contextlib.contextmanager
-def unchanged(what, seconds=6):
+def unchanged(what: str, seconds: float = 6) -> Iterator[None]:
     """Nothing is written to the catalog during the block, or in the comparison that follows it."""
     time.sleep(2)
-    before = catalog()
+    before = catalog(agent)
     yield
     time.sleep(seconds)
-    assert catalog() == before, (what, before, catalog())
+    assert catalog(agent) == before, (what, before, catalog(agent))
     print(f"ok, no write: {what}")
 
 
-def healthy_containers_resolve():
-    start_sync()
-    engine("network", "create", "front")
-    for name, options in [("plain", []), ("custom", ["--network=front"])]:
+def healthy_containers_resolve() -> None:
+    def resolves(name: str, *options: str) -> None:
         start(name, "-p80", *options, delay=0.5)
         within(2, f"{name}: one reachable record", lambda: reached() == [name])
         engine("restart", "-t0", name)
         within(2, "also after a restart", lambda: reached() == [name])
         remove(name)
         within(1, "a removed container leaves DNS", lambda: not resolve())
+
+    start_sync()
+    engine("network", "create", "front")
+    resolves("plain")
+    resolves("custom", "--network=front")
     start("deaf", "-p81")
-    within(5, "a published port without a listener fails", lambda: "refused" in str(api("health/checks/web")) and not resolve())
+    within(5, "a published port without a listener fails", lambda: "refused" in str(agent.get("health/checks/web")) and not resolve())
 
 
-def health_counts():
+def health_counts() -> None:
     start_sync()
     start("slow", "-p80", "--health-cmd=test -e /tmp/never", "--health-interval=1h")
-    within(5, "a starting container is not in DNS", lambda: "is starting" in str(api("health/checks/web")) and not resolve())
+    within(5, "a starting container is not in DNS", lambda: "is starting" in str(agent.get("health/checks/web")) and not resolve())
 
-    def becomes_healthy():
+    def becomes_healthy() -> None:
         await_health("one", "healthy")
         within(2, "a healthy one is", lambda: reached() == ["one"])
 
@@ -170,23 +147,23 @@ def health_counts():
     # Otherwise, the second inspection after the last event would find the stop.
     time.sleep(1)
     stopping = spawn("stop", ENGINE, "stop", "-t22" if ENGINE == "docker" else "-t10", "one")
-    within(10, "(the program has its signal)", lambda: fetch(address, "stopping"))
+    within(10, "(the program has its signal)", lambda: fetch(f"http://{address}/stopping", 1))
     within(1 if ENGINE == "docker" else 6, "a stopping one leaves", lambda: not resolve())
     time.sleep(16 if ENGINE == "docker" else 0)
     assert not resolve(), "it stays out beyond the default timeout"
-    assert fetch(address) == "one", "it still serves"
+    assert fetch(f"http://{address}/", 1) == "one", "it still serves"
     stopping.wait(60)
     within(2, "a stopped one is deregistered", lambda: "host1:one:80" not in instances())
 
 
-def missed_changes_are_found():
+def missed_changes_are_found() -> None:
     start_sync()
-    api("agent/service/register", {"ID": "host1:other:80", "Name": "web-other", "Port": 1})
+    agent.put("agent/service/register", {"ID": "host1:other:80", "Name": "web-other", "Port": 1})
     for name in ["gone", "replaced", "stays"]:
         start(name)
     within(2, "three containers", lambda: reached() == ["gone", "replaced", "stays"])
     before = instances()
-    stop("sync", kill=True)
+    kill("sync")
     remove("gone", "replaced")
     start("new")
     start("replaced")
@@ -194,10 +171,10 @@ def missed_changes_are_found():
     ids = {f"host1:{name}:80" for name in ["new", "other", "replaced", "stays"]}
     within(5, "the catalog is exact", lambda: reached() == ["new", "replaced", "stays"] and set(instances()) == ids)
     assert all(instances()[id] == before[id] for id in ["host1:other:80", "host1:stays:80"])
-    api("agent/service/deregister/host1:other:80", {})
+    agent.put("agent/service/deregister/host1:other:80")
 
 
-def restarts_change_nothing():
+def restarts_change_nothing() -> None:
     start_sync()
     # A published port can be closed while Docker restarts, so the agent's checks must not run then.
     start("one", CHECK_INTERVAL="1h")
@@ -212,50 +189,51 @@ def restarts_change_nothing():
         stop("engine")
         within(10, "the sync reports the outage", lambda: "cannot list containers" in log())
         start_engine()
-    stop("agent", kill=True)
-    for file in Path("client").glob("local.*"):
+    kill(agent.name)
+    for file in Path(agent.name).glob("local.*"):
         file.unlink()
-    processes["agent"] = start_agent()
-    within(10, "a wiped agent is refilled", lambda: len(api("agent/services")) == 2 and reached() == ["one", "two"])
+    agent.start()
+    agent.await_catalog()
+    within(10, "a wiped agent is refilled", lambda: len(agent.get("agent/services")) == 2 and reached() == ["one", "two"])
 
 
-def idle_containers_and_maintenance():
+def idle_containers_and_maintenance() -> None:
     start_sync()
     for number in range(20):
         start(f"c{number}")
     within(5, "twenty containers", lambda: len(resolve()) == 20)
-    api("agent/service/maintenance/host1:c0:80?enable=true", {})
+    agent.put("agent/service/maintenance/host1:c0:80?enable=true")
     with unchanged("twenty idle containers, and a resync during maintenance", 12):
         stop("sync")
         start_sync()
     engine("stop", "-t0", "c0")
-    within(2, "a stopped container in maintenance stays", lambda: "is stopped" in str(api("agent/checks")))
+    within(2, "a stopped container in maintenance stays", lambda: "is stopped" in str(agent.get("agent/checks")))
     engine("start", "c0")
-    within(5, "only its maintenance fails", lambda: [check["Type"] for check in api("health/state/critical")] == ["maintenance"])
+    within(5, "only its maintenance fails", lambda: [check["Type"] for check in agent.get("health/state/critical")] == ["maintenance"])
     remove("c0")
     start("c0")
-    container = json.loads(engine("inspect", "c0"))[0]["Id"]
+    container = inspect("c0")["Id"]
     within(5, "a replacement takes the ID", lambda: instances()["host1:c0:80"]["Meta"]["docker-container"] == container)
-    within(5, "and the maintenance", lambda: [check["Type"] for check in api("health/state/critical")] == ["maintenance"])
+    within(5, "and the maintenance", lambda: [check["Type"] for check in agent.get("health/state/critical")] == ["maintenance"])
     with unchanged("a renamed container, and a sync with another host name"):
         engine("rename", "c0", "renamed")
         stop("sync")
-        processes["sync"] = spawn("sync", "unshare", "--uts", "sh", "-c", 'hostname other && exec "$@"', "-", *sync_command())
-    api("agent/service/maintenance/host1:c0:80?enable=false", {})
+        spawn("sync", "unshare", "--uts", "sh", "-c", 'hostname other && exec "$@"', "-", *sync_command())
+    agent.put("agent/service/maintenance/host1:c0:80?enable=false")
 
 
-def a_crash_resets_the_health():
+def a_crash_resets_the_health() -> None:
     start_sync()
     start("one", "-p8081:80", "--restart=always", CHECK_TTL="1h")
     for _ in range(3):
-        within(10, "it waits for its report", lambda: [check["CheckID"] for check in api("health/state/critical")] == ["service:host1:one:80"])
-        api("agent/check/pass/service:host1:one:80", {})
+        within(10, "it waits for its report", lambda: [check["CheckID"] for check in agent.get("health/state/critical")] == ["service:host1:one:80"])
+        agent.put("agent/check/pass/service:host1:one:80")
         within(5, "and then passes", lambda: reached() == ["one"])
-        os.kill(json.loads(engine("inspect", "one"))[0]["State"]["Pid"], signal.SIGKILL)
+        os.kill(inspect("one")["State"]["Pid"], signal.SIGKILL)
         within(5, "a crashed container leaves DNS", lambda: not resolve())
 
 
-def keys_work():
+def keys_work() -> None:
     start_sync("-tags=all")
     variables = ["-eSERVICE_NAME=web-env", "-eSERVICE_TAGS=lost", "-eSERVICE_PASSWORD=hunter2"]
     start("env", "-p80", *variables, NAME="", ID="mine", TAGS=r"a\,b,c", ZONE="east")
@@ -266,8 +244,8 @@ def keys_work():
     start("loopback", "-p127.0.0.1::80")
     start("ignored", IGNORE="1")
     start("script", CHECK_SCRIPT="touch ran", CHECK_TCP="1")
-    start("ports", "-p80", "-p81", "-p53/udp", **{"81_IGNORE": "1", "53_NAME": "web-dns"})
-    start("host", "--network=host", NAME="", **{"80_NAME": "web-host"})
+    start("ports", "-p80", "-p81", "-p53/udp", "-lSERVICE_81_IGNORE=1", "-lSERVICE_53_NAME=web-dns")
+    start("host", "--network=host", "-lSERVICE_80_NAME=web-host", NAME="")
     start("http", CHECK_HTTP="/index.html", CHECK_HTTP_METHOD="HEAD", CHECK_INTERVAL="3s", CHECK_TIMEOUT="2s")
     start("ttl", CHECK_TTL="1h", CHECK_INITIAL_STATUS="passing", CHECK_DEREGISTER_AFTER="1h")
     within(2, "HTTP, TCP and TTL checks pass", lambda: reached() == ["http", "script", "ttl"])
@@ -275,9 +253,9 @@ def keys_work():
     ids = {f"host1:{name}:80" for name in ["script", "ports", "host", "http", "ttl"]}
     assert set(instances()) == ids | {"mine", "host1:ports:53:udp"}, instances()
     assert instances()["mine"]["Tags"] == ["a,b", "c", "all"] and instances()["mine"]["Meta"]["zone"] == "east"
-    check = api("agent/checks")["service:host1:http:80"]
+    check = agent.get("agent/checks")["service:host1:http:80"]
     assert f"HEAD http://{NODE}:" in check["Output"] and [check["Interval"], check["Timeout"]] == ["3s", "2s"], check
-    api("agent/check/fail/service:host1:ttl:80", {})
+    agent.put("agent/check/fail/service:host1:ttl:80")
     time.sleep(6)
     assert reached() == ["http", "script"], "a program's own report stays"
     for name in ["duplicate", "denied", "wrong", "loopback", "script"]:
@@ -286,11 +264,11 @@ def keys_work():
     dry_run = run(*sync_command("-dry-run"))
     print(dry_run)
     assert "container ignored: skipped: it has SERVICE_IGNORE" in dry_run and "container duplicate: " in dry_run
-    assert "hunter2" not in dry_run + log() + str(catalog()) + Path("client.log").read_text()
+    assert "hunter2" not in dry_run + log() + str(catalog(agent)) + Path("host1.log").read_text()
     assert not os.path.exists("ran")
 
 
-def flags_work():
+def flags_work() -> None:
     start("unnamed", NAME="")
     start("inner", "--network=front", "--expose=80")
     engine("network", "create", "back")
@@ -308,65 +286,65 @@ def flags_work():
     within(5, "the next sync ends that", lambda: reached() == ["inner"])
 
 
-def registrator_is_replaced():
+def registrator_is_replaced() -> None:
     start("one", "-p8081:80", "-eSERVICE_PASSWORD=hunter2")
     start("two", "-p8082:80", CHECK_HTTP="/")
     if ENGINE == "docker" and shutil.which("registrator"):
         token = f"CONSUL_HTTP_TOKEN={Path('token').read_text()}"
-        processes["registrator"] = spawn("registrator", "env", token, "registrator", "consul://127.0.0.1:8500")
+        spawn("registrator", "env", token, "registrator", "consul://127.0.0.1:8500")
         within(10, "a real registrator has registered both", lambda: len(instances()) == 2)
         stop("registrator")
     else:
         service = {"Name": "web", "Address": NODE}
         check = {"HTTP": f"http://{NODE}:8082/", "Interval": "10s"}
-        api("agent/service/register", service | {"ID": "host1:one:80", "Port": 8081, "Meta": {"password": "hunter2"}})
-        api("agent/service/register", service | {"ID": "host1:two:80", "Port": 8082, "Check": check})
+        agent.put("agent/service/register", service | {"ID": "host1:one:80", "Port": 8081, "Meta": {"password": "hunter2"}})
+        agent.put("agent/service/register", service | {"ID": "host1:two:80", "Port": 8082, "Check": check})
     within(15, "registrator's instances resolve", lambda: reached() == ["one", "two"])
     before = instances()
     assert "hunter2" in str(before)
     start_sync()
     end = time.monotonic() + 3
     while time.monotonic() < end:
-        assert len(api("health/service/web?passing")) == 2
+        assert len(agent.get("health/service/web?passing")) == 2
     for id, instance in instances().items():
         assert instance["Meta"]["external-source"] == "docker" and instance["CreateIndex"] == before[id]["CreateIndex"]
     assert "hunter2" not in str(instances())
     print("ok: both are adopted, and stay in service")
 
 
-def traefik_routes():
+def traefik_routes() -> None:
     start_sync("-tag-labels=traefik.")
-    token = create_token("traefik", 'service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }')
+    token = agent.policy_token("traefik", 'service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }')
     provider = ["endpoint.address=127.0.0.1:8500", f"endpoint.token={token}", "exposedByDefault=false", "refreshInterval=1s"]
     flags = ["--global.checkNewVersion=false", "--entryPoints.web.address=:8000", "--entryPoints.tls.address=:8443"]
     flags += ["--entryPoints.tls.http.tls=true", *(f"--providers.consulCatalog.{flag}" for flag in provider)]
-    processes["traefik"] = spawn("traefik", "traefik", *flags)
+    spawn("traefik", "traefik", *flags)
     router = ["-ltraefik.enable=true", f"-ltraefik.http.routers.shop.rule=Host(`shop.test`) || Host(`{NODE}`)"]
-    names = {"80_NAME": "web", "9090_NAME": "web-admin"}
+    names = ["-lSERVICE_80_NAME=web", "-lSERVICE_9090_NAME=web-admin"]
     for name in ["one", "two"]:
-        start(name, "-p80", "-p9090", *router, **names)
+        start(name, "-p80", "-p9090", *router, *names)
     within(5, "the admin ports are registered", lambda: reached("web-admin") == ["admin", "admin"])
 
-    def routed():
-        return {fetch("127.0.0.1:8000", Host="shop.test") for _ in range(4)}
+    def routed() -> set[str]:
+        return {fetch("http://127.0.0.1:8000/", 1, Host="shop.test") for _ in range(4)}
 
     within(30, "Traefik routes to both containers", lambda: routed() == {"one", "two"})
     remove("one")
     within(10, "and then to the remaining one", lambda: routed() == {"two"})
     remove("two")
     for name in ["three", "four"]:
-        start(name, "-p80", "-p9090", *router, "-ltraefik.http.services.shop.loadbalancer.server.port=80", **names)
+        start(name, "-p80", "-p9090", *router, "-ltraefik.http.services.shop.loadbalancer.server.port=80", *names)
     within(10, "server.port may be the port inside the container", lambda: routed() == {"three", "four"})
 
     # BusyBox has no TLS, so this container declares Traefik's ports. The gRPC check finds no health service there.
-    labels = {"8443_NAME": "web-tls", "8443_CHECK_HTTPS": "/", "8000_NAME": "web-grpc", "8000_CHECK_GRPC": "1"}
-    start("tls", "--network=host", NAME="", CHECK_HTTPS_METHOD="HEAD", CHECK_TLS_SKIP_VERIFY="1", **labels)
-    within(5, "an HTTPS check passes", lambda: resolve("web-tls") and "HEAD https://" in str(api("health/checks/web-tls")))
-    within(5, "a gRPC check runs", lambda: any(check["Type"] == "grpc" and check["Output"] for check in api("health/checks/web-grpc")))
-    stop("traefik", kill=True)
+    labels = ["-lSERVICE_8443_NAME=web-tls", "-lSERVICE_8443_CHECK_HTTPS=/", "-lSERVICE_8000_NAME=web-grpc", "-lSERVICE_8000_CHECK_GRPC=1"]
+    start("tls", "--network=host", *labels, NAME="", CHECK_HTTPS_METHOD="HEAD", CHECK_TLS_SKIP_VERIFY="1")
+    within(5, "an HTTPS check passes", lambda: resolve("web-tls") and "HEAD https://" in str(agent.get("health/checks/web-tls")))
+    within(5, "a gRPC check runs", lambda: any(check["Type"] == "grpc" and check["Output"] for check in agent.get("health/checks/web-grpc")))
+    kill("traefik")
 
 
-processes["agent"] = start_cluster()
+agent = start_cluster()
 start_engine()
 import_image()
 for case in [
@@ -385,7 +363,7 @@ for case in [
     try:
         case()
     except AssertionError:
-        print(engine("ps"), resolve(), *(f"{check['CheckID']}: {check['Output']}" for check in catalog()[1]), sep="\n")
+        print(engine("ps"), resolve(), *(f"{check['CheckID']}: {check['Output']}" for check in catalog(agent)[1]), sep="\n")
         raise
     remove(*engine("ps", "--all", "--quiet").split())
     within(6, "nothing is left", lambda: not instances())

@@ -4,48 +4,35 @@
 Usage: dev_agent.py COMMAND..., which runs lictor.
 """
 
-import http.server
-import json
 import os
 import socket
 import struct
 import subprocess
 import sys
 import tempfile
-import threading
-import time
-import urllib.request
+
+from harness import Api, QuietHandler, Server, fetch, within
 
 # Windows does not find a program by a relative path with slashes.
 LICTOR = [os.path.normpath(sys.argv[1]), *sys.argv[2:]]
 DNS = ("127.0.0.1", 8600)
-OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+AGENT = Api("127.0.0.1", timeout=10)
 
 
-class Service(http.server.BaseHTTPRequestHandler):
+class Service(QuietHandler):
     status = 200
 
-    def do_GET(self):
+    def do_GET(self) -> None:
         self.send_response(Service.status)
         self.end_headers()
 
-    def log_message(self, *_):
-        pass
 
-
-def request(path, body=None):
-    data = None if body is None else json.dumps(body).encode()
-    call = urllib.request.Request("http://127.0.0.1:8500" + path, data, method="PUT" if data else "GET")
-    with OPENER.open(call, timeout=10) as response:
-        return response.read()
-
-
-def srv_query(name):
+def srv_query(name: str) -> bytes:
     labels = b"".join(bytes([len(label)]) + label.encode() for label in name.split("."))
     return struct.pack("!6H", 7, 0, 1, 0, 0, 0) + labels + struct.pack("!B2H", 0, 33, 1)
 
 
-def resolved_port(name):
+def resolved_port(name: str) -> int | None:
     """The port of the first SRV record, or None."""
     query = srv_query(name)
     with socket.socket(type=socket.SOCK_DGRAM) as client:
@@ -56,28 +43,12 @@ def resolved_port(name):
     return struct.unpack_from("!H", reply, len(query) + 16)[0] if reply[7] else None
 
 
-def until(what, condition):
-    deadline = time.monotonic() + 60
-    error = None
-    while time.monotonic() < deadline:
-        try:
-            if condition():
-                print("ok:", what, flush=True)
-                return
-        except OSError as failure:
-            error = failure
-        time.sleep(0.2)
-    sys.exit(f"FAILED: {what}: {error}")
-
-
-def test(agent):
-    service = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Service)
-    threading.Thread(target=service.serve_forever, daemon=True).start()
-    port = service.server_port
-    until("the agent leads", lambda: b"8300" in request("/v1/status/leader"))
+def test(agent: subprocess.Popen[bytes]) -> None:
+    port = Server(Service).server_port
+    within(60, "the agent leads", lambda: "8300" in AGENT.get("status/leader"))
     check = {"HTTP": f"http://127.0.0.1:{port}/", "Interval": "1s"}
-    request("/v1/agent/service/register", {"Name": "web", "Port": port, "Check": check})
-    until("a passing service has an SRV record", lambda: resolved_port("web.service.consul") == port)
+    AGENT.put("agent/service/register", {"Name": "web", "Port": port, "Check": check})
+    within(60, "a passing service has an SRV record", lambda: resolved_port("web.service.consul") == port)
 
     # Windows reports both of these as errors of the agent's socket.
     for datagram in [srv_query("web.service.consul"), bytes(8000)] * 20:
@@ -87,8 +58,8 @@ def test(agent):
     print("ok: departed clients and oversized queries do not delay DNS")
 
     Service.status = 500
-    until("a failing service has none", lambda: resolved_port("web.service.consul") is None)
-    until("the web UI is served", lambda: b"<html" in request("/ui/"))
+    within(60, "a failing service has none", lambda: resolved_port("web.service.consul") is None)
+    within(60, "the web UI is served", lambda: "<html" in fetch("http://127.0.0.1:8500/ui/", 10))
     second = subprocess.run([*LICTOR, "agent", "-dev"], capture_output=True, text=True, timeout=60, check=False)
     assert second.returncode == 1 and "holds the port" in second.stderr, second
     print("ok: a second agent is refused the ports")

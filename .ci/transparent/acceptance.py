@@ -1,11 +1,11 @@
 """What the program `web` sees behind a transparent proxy, in a network namespace of its own."""
 
-import http.server
 import socket
-import threading
+from functools import partial
 from pathlib import Path
 
-from mesh import AGENT, SERVERS, Cluster, counters, expect, run, until, wait
+from harness import QuietHandler, Server, kill, processes, wait
+from mesh import AGENT, Mesh, counters, expect, run, start, until
 from namespace import Namespace
 
 WEB = "172.30.0.2"
@@ -15,17 +15,11 @@ REDIRECT = f"-proxy-uid=101 -proxy-id=web-sidecar-proxy -token-file=web.token -c
 def serve(name: str, host: str = "127.0.0.1") -> int:
     """Starts an HTTP server that responds with this name, and returns its port."""
 
-    class Handler(http.server.BaseHTTPRequestHandler):
+    class Handler(QuietHandler):
         def do_GET(self) -> None:
             self.wfile.write(f"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {len(name)}\r\n\r\n{name}".encode())
 
-    server = http.server.ThreadingHTTPServer((host, 0), Handler)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    return server.server_port
-
-
-def address_of(service: str) -> str:
-    return run(f"dig +short -p 8600 @{AGENT} {service}.virtual.consul")
+    return Server(Handler, host).server_port
 
 
 def is_reachable(host: str) -> bool:
@@ -34,21 +28,21 @@ def is_reachable(host: str) -> bool:
 
 
 class Workload(Namespace):
-    def __init__(self, cluster: Cluster) -> None:
-        self.cluster = cluster
+    def __init__(self, mesh: Mesh) -> None:
+        self.mesh = mesh
         # The agent reaches it from this network, and advertises an address of another.
-        super().__init__(cluster, "web", "172.30.0")
+        super().__init__("web", "172.30.0")
         run("ip address add fd00::1/64 dev web nodad")
         self.inside("ip address add fd00::2/64 dev eth0 nodad")
         Path("resolv.conf").write_text(f"nameserver {AGENT}\n")
         run("mount --bind resolv.conf /etc/resolv.conf")
         Path("site").mkdir()
-        cluster.start("program", f"{self.enter} python3 -m http.server -b :: -d site 8080")
-        cluster.entry("proxy-defaults", "global", Config={"protocol": "http"})
-        cluster.entry("service-defaults", "web", Mode="transparent")
+        start("program", f"{self.enter} python3 -m http.server -b :: -d site 8080")
+        mesh.entry("proxy-defaults", "global", Config={"protocol": "http"})
+        mesh.entry("service-defaults", "web", Mode="transparent")
         proxy = {"Upstreams": [{"DestinationName": "listed", "LocalBindPort": 9000}], "Expose": {"Checks": True}}
-        cluster.register("web", 8080, proxy, Address=WEB, Check={"HTTP": f"http://{WEB}:8080/", "Interval": "1s"})
-        cluster.start_envoy("web", 19000, prefix=f"{self.enter} setpriv --reuid=101 --regid=101 --clear-groups")
+        mesh.register("web", 8080, proxy, Address=WEB, Check={"HTTP": f"http://{WEB}:8080/", "Interval": "1s"})
+        mesh.start_envoy("web", 19000, prefix=f"{self.enter} setpriv --reuid=101 --regid=101 --clear-groups")
         self.outside = f"{AGENT}:{serve('outside', AGENT)}"
 
     def fetch(self, target: str) -> str:
@@ -57,6 +51,10 @@ class Workload(Namespace):
     def reaches(self, service: str, expected: str = "") -> bool:
         return self.fetch(f"{service}.virtual.consul") == (expected or service)
 
+    def address_of(self, service: str) -> str:
+        [address] = self.mesh.agent.dig(f"{service}.virtual.consul")
+        return address
+
     def stats(self, pattern: str) -> dict[str, int]:
         return counters(self.inside(f"curl -fs 127.0.0.1:19000/stats?filter={pattern}"))
 
@@ -64,11 +62,11 @@ class Workload(Namespace):
         return run(f"lictor connect redirect-traffic -netns={self.namespace} {flags}")
 
     def intention(self, destination: str, action: str = "allow") -> None:
-        self.cluster.entry("service-intentions", destination, Sources=[{"Name": "web", "Action": action}])
+        self.mesh.entry("service-intentions", destination, Sources=[{"Name": "web", "Action": action}])
 
     def start_service(self, name: str) -> None:
-        self.cluster.register(name, serve(name))
-        self.cluster.start(name, f"lictor connect proxy -sidecar-for={name} -token-file={name}.token")
+        self.mesh.register(name, serve(name))
+        start(name, f"lictor connect proxy -sidecar-for={name} -token-file={name}.token")
 
 
 def rules(web: Workload) -> None:
@@ -95,11 +93,11 @@ def rules(web: Workload) -> None:
 
 def checks(web: Workload) -> None:
     def status(check: str) -> object:
-        return web.cluster.get("agent/checks")[check]["Status"]
+        return web.mesh.agent.get("agent/checks")[check]["Status"]
 
     targets = {"port": f"{WEB}:8080", "elsewhere": web.outside}
     for name, target in targets.items():
-        web.cluster.put("agent/check/register", {"Name": name, "ServiceID": "web", "TCP": target, "Interval": "1s"})
+        web.mesh.agent.put("agent/check/register", {"Name": name, "ServiceID": "web", "TCP": target, "Interval": "1s"})
     named = [line.split('"')[1] for line in web.redirect(REDIRECT).splitlines() if "the check" in line]
     expect("only the check that the rules fail is named", named, ["port"])
     until("the others pass", lambda: status("service:web") == status("elsewhere") == "passing")
@@ -107,14 +105,14 @@ def checks(web: Workload) -> None:
     expect("its way out ends the warning", "the check" in web.redirect(f"{REDIRECT} -exclude-inbound-port=8080"), False)
     until("and lets it pass", lambda: status("port") == "passing")
     for name in targets:
-        web.cluster.put(f"agent/check/deregister/{name}")
+        web.mesh.agent.put(f"agent/check/deregister/{name}")
     web.redirect(REDIRECT)
 
 
 def addresses(web: Workload) -> None:
-    cluster = web.cluster
-    cluster.register("api", serve("api"))
-    cluster.start_envoy("api", 19001)
+    mesh = web.mesh
+    mesh.register("api", serve("api"))
+    mesh.start_envoy("api", 19001)
     web.intention("api")
     until("api.virtual.consul reaches api", lambda: web.reaches("api"))
     expect("at any port", {web.fetch(f"api.virtual.consul:{port}") for port in (443, 15001, 65535)}, {"api"})
@@ -122,9 +120,9 @@ def addresses(web: Workload) -> None:
         expect(f"{target} is closed", (web.fetch(target), web.stats("original-destination.*cx_total")), ("", {}))
     expect("another address passes through", web.fetch(web.outside), "outside")
     expect("plain inbound IPv4 and IPv6 are closed", (is_reachable(WEB), is_reachable("[fd00::2]")), (False, False))
-    cluster.entry("service-defaults", "web", Mode="transparent", EnvoyExtensions=[{"Name": "builtin/lua"}])
+    mesh.entry("service-defaults", "web", Mode="transparent", EnvoyExtensions=[{"Name": "builtin/lua"}])
     until("a denying extension closes all addresses", lambda: not web.fetch(web.outside) and not web.reaches("api"))
-    cluster.entry("service-defaults", "web", Mode="transparent")
+    mesh.entry("service-defaults", "web", Mode="transparent")
     until("its removal opens them", lambda: web.fetch(web.outside) and web.reaches("api"))
     web.start_service("listed")
     web.intention("listed")
@@ -133,21 +131,21 @@ def addresses(web: Workload) -> None:
 
 def subscribe(web: Workload) -> None:
     """Opens a connection to Redis that must outlast all further steps."""
-    web.cluster.start("redis", "redis-server --bind 127.0.0.1 --save ''")
-    web.cluster.entry("service-defaults", "cache", Protocol="tcp")
-    web.cluster.register("cache", 6379)
-    web.cluster.start_envoy("cache", 19002)
+    start("redis", "redis-server --bind 127.0.0.1 --save ''")
+    web.mesh.entry("service-defaults", "cache", Protocol="tcp")
+    web.mesh.register("cache", 6379)
+    web.mesh.start_envoy("cache", 19002)
     web.intention("cache")
     client = f"{web.enter} redis-cli -h cache.virtual.consul"
     until("Redis responds, although the global protocol is HTTP", lambda: run(f"{client} ping", check=False) == "PONG")
-    web.cluster.start("subscriber", f"{client} subscribe news")
+    start("subscriber", f"{client} subscribe news")
     wait("the subscription", lambda: run("redis-cli publish news first") == "1")
 
 
 def changes(web: Workload) -> None:
-    web.cluster.entry("mesh", "mesh", TransparentProxy={"MeshDestinationsOnly": True})
+    web.mesh.entry("mesh", "mesh", TransparentProxy={"MeshDestinationsOnly": True})
     until("MeshDestinationsOnly closes other addresses", lambda: not web.fetch(web.outside) and web.reaches("api"))
-    web.cluster.entry("mesh", "mesh")
+    web.mesh.entry("mesh", "mesh")
     web.intention("api", "deny")
     until("a denial removes the cluster", lambda: "api.default" not in web.inside("curl -fs 127.0.0.1:19000/clusters"))
     expect("and closes the address", web.fetch("api.virtual.consul"), "")
@@ -156,27 +154,27 @@ def changes(web: Workload) -> None:
     web.intention("*")
     web.start_service("next")
     until("a new service works", lambda: web.reaches("next"))
-    until("the exposed check passes", lambda: web.cluster.get("agent/checks")["service:web"]["Status"] == "passing")
+    until("the exposed check passes", lambda: web.mesh.agent.get("agent/checks")["service:web"]["Status"] == "passing")
 
 
 def chains(web: Workload) -> None:
-    cluster = web.cluster
-    cluster.entry("service-splitter", "split", Splits=[{"Weight": 50, "Service": name} for name in ("api", "next")])
+    mesh = web.mesh
+    mesh.entry("service-splitter", "split", Splits=[{"Weight": 50, "Service": name} for name in ("api", "next")])
     until("a split", lambda: {web.fetch("split.virtual.consul") for _ in range(10)} == {"api", "next"})
-    cluster.entry("service-resolver", "alias", Redirect={"Service": "api"})
+    mesh.entry("service-resolver", "alias", Redirect={"Service": "api"})
     until("a redirect without instances", lambda: web.reaches("alias", "api"))
-    cluster.entry("service-resolver", "next", Failover={"*": {"Service": "api"}})
-    cluster.put("agent/service/deregister/next")
-    cluster.stop("next")
+    mesh.entry("service-resolver", "next", Failover={"*": {"Service": "api"}})
+    mesh.agent.put("agent/service/deregister/next")
+    kill("next")
     until("a failover after the last instance", lambda: web.reaches("next", "api"))
     # This must not delay the other upstreams, now or when the agent restarts.
-    cluster.entry("service-resolver", "far", Redirect={"Datacenter": "lost"})
+    mesh.entry("service-resolver", "far", Redirect={"Datacenter": "lost"})
     billing = {"Service": "billing", "Port": serve("billing")}
-    cluster.put("catalog/register", {"Node": "external", "Address": "127.0.0.1", "Service": billing})
-    cluster.entry("terminating-gateway", "exit", Services=[{"Name": "billing"}])
+    mesh.agent.put("catalog/register", {"Node": "external", "Address": "127.0.0.1", "Service": billing})
+    mesh.entry("terminating-gateway", "exit", Services=[{"Name": "billing"}])
     gateway = {"Kind": "terminating-gateway", "Name": "exit", "Port": 8443}
-    cluster.put("agent/service/register", gateway, cluster.token("exit", "billing"))
-    cluster.start_envoy("exit", 19003, "-proxy-id=exit")
+    mesh.agent.put("agent/service/register", gateway, mesh.token("exit", "billing"))
+    mesh.start_envoy("exit", 19003, "-proxy-id=exit")
     web.intention("billing")
     until("a terminating gateway", lambda: web.reaches("billing"))
 
@@ -188,10 +186,10 @@ def churn(web: Workload) -> None:
     for number, name in enumerate(names):
         web.start_service(name)
         if number >= 3:
-            web.cluster.put(f"agent/service/deregister/{names[number - 3]}")
-            web.cluster.stop(names[number - 3])
-        delays.append(wait(name, lambda: web.reaches(name)))
-        targets.append(address_of(name))
+            web.mesh.agent.put(f"agent/service/deregister/{names[number - 3]}")
+            kill(names[number - 3])
+        delays.append(wait(name, partial(web.reaches, name)))
+        targets.append(web.address_of(name))
         bodies = run(f"{web.enter} curl -fs -m 3 -w , {' '.join(targets)}", check=False).split(",")
         assert all(body in ("", owner) for body, owner in zip(bodies, names)), bodies
         assert bodies[number] == name and web.reaches("api"), bodies
@@ -199,34 +197,35 @@ def churn(web: Workload) -> None:
 
 
 def outages(web: Workload) -> None:
-    cluster = web.cluster
+    mesh = web.mesh
 
     def has_traffic() -> bool:
         return all(web.fetch(api) == "api" and web.fetch(web.outside) == "outside" for _ in range(50))
 
-    api = address_of("api")
-    cluster.stop(*SERVERS)
+    api = web.address_of("api")
+    kill(*(server.name for server in mesh.servers))
     wait("the outage", lambda: 'instances of "api" fails' in Path("client.log").read_text())
     expect("traffic continues without servers", has_traffic() and web.reaches("api"))
-    cluster.stop("client")
+    kill("client")
     expect("and without the agent", has_traffic())
-    cluster.start_agent()
+    mesh.agent.start()
     wait("the agent", lambda: socket.create_connection((AGENT, 8502)))
     expect("and with an agent that has no server", has_traffic())
-    cluster.start_servers()
-    wait("a leader", lambda: cluster.get("catalog/nodes"))
-    cluster.entry("service-resolver", "later", Redirect={"Service": "api"})
+    for server in mesh.servers:
+        server.start()
+    wait("a leader", lambda: mesh.agent.get("catalog/nodes"))
+    mesh.entry("service-resolver", "later", Redirect={"Service": "api"})
     until("changes arrive again", lambda: web.reaches("later", "api"))
 
 
-def test(cluster: Cluster) -> None:
-    agents = set(cluster.processes)
-    web = Workload(cluster)
+def test(mesh: Mesh) -> None:
+    agents = set(processes)
+    web = Workload(mesh)
     for step in [rules, checks, addresses, subscribe, changes, chains, churn, outages]:
         step(web)
     expect("the connection to Redis has outlasted all that", run("redis-cli publish news last"), "1")
     expect("Envoy has rejected nothing", web.stats("update_rejected"), {})
-    cluster.request("DELETE", cluster.token_path("web"))
+    mesh.agent.expect("DELETE", mesh.token_path("web"))
     until("without a token, nothing passes through", lambda: not web.fetch(web.outside))
-    cluster.stop(*set(cluster.processes) - agents)
-    cluster.request("DELETE", "config/service-resolver/far")
+    kill(*set(processes) - agents)
+    mesh.agent.expect("DELETE", "config/service-resolver/far")

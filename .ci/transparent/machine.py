@@ -4,7 +4,8 @@ import os
 import shutil
 from pathlib import Path
 
-from mesh import Cluster, expect, run, until, wait
+from harness import kill, processes, wait
+from mesh import Mesh, expect, run, start, until
 from namespace import Namespace
 
 # The machine has both of these addresses, and `other` is its neighbour.
@@ -13,8 +14,8 @@ REDIRECT = "lictor connect redirect-traffic -proxy-uid=102 -proxy-id=shop-sideca
 NOBODY = "setpriv --reuid=65534 --regid=65534 --clear-groups"
 
 
-def start_docker(cluster: Cluster) -> None:
-    cluster.start("docker", f"dockerd --host {os.environ['DOCKER_HOST']}")
+def start_docker() -> None:
+    start("docker", f"dockerd --host {os.environ['DOCKER_HOST']}")
     wait("Docker", lambda: "Server Version" in run("docker info", check=False))
 
 
@@ -23,18 +24,18 @@ def fetch(prefix: str, target: str) -> str:
 
 
 class Machine:
-    def __init__(self, cluster: Cluster) -> None:
-        self.cluster = cluster
-        self.other = Namespace(cluster, "other", "172.29.0")
+    def __init__(self, mesh: Mesh) -> None:
+        self.mesh = mesh
+        self.other = Namespace("other", "172.29.0")
         run(f"ip address add {SECOND}/24 dev other")
         for name, prefix in [("other", self.other.enter), ("shop", "")]:
             Path(f"{name}-site").mkdir()
             Path(f"{name}-site/name").write_text(name)
-            cluster.start(f"{name}-site", f"{prefix} python3 -m http.server -d {name}-site 8080")
+            start(f"{name}-site", f"{prefix} python3 -m http.server -d {name}-site 8080")
         proxy = {"Mode": "transparent", "Config": {"bind_port": 20001}}
         connect = {"SidecarService": {"Port": 20000, "Check": {"TTL": "1h"}, "Proxy": proxy}}
-        cluster.put("agent/service/register", {"Name": "shop", "Address": SECOND, "Port": 8080, "Connect": connect}, cluster.token("shop"))
-        cluster.start_envoy("shop", 19010, prefix="setpriv --reuid=102 --regid=102 --clear-groups")
+        mesh.agent.put("agent/service/register", {"Name": "shop", "Address": SECOND, "Port": 8080, "Connect": connect}, mesh.token("shop"))
+        mesh.start_envoy("shop", 19010, prefix="setpriv --reuid=102 --regid=102 --clear-groups")
 
     def start_container(self) -> None:
         run("docker run --detach --name=site --publish=8081:80 busybox /busybox httpd -f -p 80")
@@ -50,9 +51,9 @@ class Machine:
         handshake = run(f"{outside} curl -kv -m 3 https://{SECOND}:20000/", check=False)
         expect(f"{order}: the registered port leads to the proxy at the second address", "Request CERT" in handshake)
         until(f"{order}: programs reach the published port", lambda: fetch(NOBODY, f"{FIRST}:8081") == "container")
-        self.cluster.entry("mesh", "mesh", TransparentProxy={"MeshDestinationsOnly": True})
+        self.mesh.entry("mesh", "mesh", TransparentProxy={"MeshDestinationsOnly": True})
         until(f"{order}: Docker's NAT bypasses no MeshDestinationsOnly", lambda: not fetch(NOBODY, f"{FIRST}:8081"))
-        self.cluster.entry("mesh", "mesh")
+        self.mesh.entry("mesh", "mesh")
 
 
 def import_image() -> None:
@@ -63,13 +64,13 @@ def import_image() -> None:
     run("docker import image.tar busybox")
 
 
-def test(cluster: Cluster) -> None:
-    before = set(cluster.processes)
-    machine = Machine(cluster)
+def test(mesh: Mesh) -> None:
+    before = set(processes)
+    machine = Machine(mesh)
     until("without rules, the program is reachable", lambda: fetch(machine.other.enter, f"{FIRST}:8080") == "shop")
     expect("an agent that is not excluded is named", "add -exclude-uid=0" in run(f"{REDIRECT.rpartition(' ')[0]} -print"))
     run(REDIRECT)
-    start_docker(cluster)
+    start_docker()
     import_image()
     machine.start_container()
     machine.test_traffic("Docker's rules last")
@@ -84,6 +85,6 @@ def test(cluster: Cluster) -> None:
     expect("an untracked port is closed", fetch(machine.other.enter, f"{FIRST}:8080"), "")
     run("nft delete table inet tuning")
     run("lictor connect redirect-traffic -remove")
-    cluster.put("agent/service/deregister/shop")
+    mesh.agent.put("agent/service/deregister/shop")
     # Docker stays for the other parts.
-    cluster.stop(*set(cluster.processes) - before - {"docker"})
+    kill(*set(processes) - before - {"docker"})

@@ -6,16 +6,17 @@ import sys
 import acceptance
 import machine
 import scale
-from mesh import Cluster
+from harness import kill, processes
+from mesh import Mesh
 
 ACCEPTANCE = [machine.test, acceptance.test]
 PARTS = {"acceptance": ACCEPTANCE, "scale": [scale.measure], "all": [*ACCEPTANCE, scale.measure]}
 
 if not os.environ.get("ISOLATED") or sys.argv[-1] not in PARTS:
     sys.exit("usage: .ci/transparent/run BINARY [acceptance | scale]")
-cluster = Cluster()
+mesh = Mesh()
 try:
     for part in PARTS[sys.argv[-1]]:
-        part(cluster)
+        part(mesh)
 finally:
-    cluster.stop(*cluster.processes)
+    kill(*processes)

@@ -2,14 +2,15 @@
 
 from pathlib import Path
 
-from mesh import Cluster, run, wait
+from harness import wait
+from mesh import run, start
 
 
 class Namespace:
     """It has the address NETWORK.2, and its default route is the machine's interface NAME at NETWORK.1."""
 
-    def __init__(self, cluster: Cluster, name: str, network: str) -> None:
-        pid = cluster.start(f"{name}-namespace", "unshare --net sleep infinity")
+    def __init__(self, name: str, network: str) -> None:
+        pid = start(f"{name}-namespace", "unshare --net sleep infinity")
         wait("the namespace", lambda: Path(f"/proc/{pid}/comm").read_text() == "sleep\n")
         self.namespace = f"/proc/{pid}/ns/net"
         self.enter = f"nsenter --net={self.namespace}"
