@@ -17,6 +17,8 @@ type Json = Any
 type Condition = Callable[[], object]
 
 REQUEST_ERRORS = (OSError, http.client.HTTPException)
+# Built once, since each opener loads the system's CA certificates.
+OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 # By name. Those that a scenario does not stop end with its namespace.
 processes: dict[str, subprocess.Popen[bytes]] = {}
 
@@ -78,8 +80,7 @@ def within(seconds: float, what: str, condition: Condition) -> None:
 
 
 def fetch(url: str, timeout: float = 20, **headers: str) -> str:
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    with opener.open(urllib.request.Request(url, headers=headers), timeout=timeout) as response:
+    with OPENER.open(urllib.request.Request(url, headers=headers), timeout=timeout) as response:
         return str(response.read(), "utf-8").strip()
 
 
