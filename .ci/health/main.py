@@ -264,7 +264,7 @@ def databases() -> None:
     postgres = spawn("postgres", POSTGRES / "postgres", "-D", "pg", "-h", ip(EXTERNAL), "-k", "", user="postgres")
     redis = spawn("redis", "redis-server", "--bind", ip(EXTERNAL), "--replica-serve-stale-data", "no")
     for name in "postgres", "redis":
-        external(name, {"TCP": f"{name}://{ip(EXTERNAL)}"}, **{"external-probe": "true"})
+        external(name, {"TCP": f"{name}://{ip(EXTERNAL)}", "Timeout": "1s"}, **{"external-probe": "true"})
         client.put("agent/service/register", {"Name": name, "Check": {"TCP": f"{name}://{ip(EXTERNAL)}", "Interval": "2s", "Timeout": "1s"}})
 
     def all_pass() -> bool:
