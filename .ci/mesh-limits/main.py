@@ -10,6 +10,7 @@ from harness import REQUEST_ERRORS, Api, kill, memory_mib, run, spawn, wait
 
 SERVER = Api("127.0.0.1", timeout=70)
 LONG = "x" * 2_000_000
+NAME_MAX = 2048
 READS = [
     "config/",
     "config/service-intentions/web",
@@ -129,7 +130,8 @@ def repeated_metadata() -> None:
 def single_intentions() -> None:
     body = {"Permissions": [{"Action": "allow", "HTTP": {"PathExact": "/"}}] * 10_000}
     assert not all(together(lambda name: put(f"connect/intentions/exact?source={name}&destination=web", body), names(16)))
-    legacy = [{"SourceName": name + LONG, "DestinationName": "*", "Action": "deny"} for name in names(16)]
+    meta = {key: "<" * 512 for key in names(64)}
+    legacy = [{"SourceName": name.ljust(NAME_MAX, "x"), "DestinationName": "*", "Action": "deny", "Meta": meta} for name in names(64)]
     assert {status for status, _ in together(lambda body: request("POST", "connect/intentions", body), legacy)} == {200, 500}
 
 
@@ -137,7 +139,7 @@ def gateways() -> None:
     together(lambda name: register({"Service": name, "Connect": {"Native": True}}), names(300))
     listeners = [{"Port": port, "Protocol": "http", "Services": [{"Name": "*"}]} for port in range(1, 10_000)]
     largest(10_000, lambda count: entry("ingress-gateway", "gateway", Listeners=listeners[:count]))
-    largest(20_000, lambda count: entry("terminating-gateway", "g" * 100_000, Services=[{"Name": n} for n in names(count)]))
+    largest(20_000, lambda count: entry("terminating-gateway", "g" * NAME_MAX, Services=[{"Name": n} for n in names(count)]))
 
 
 def central_defaults() -> None:
