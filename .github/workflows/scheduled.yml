@@ -21,7 +21,7 @@ jobs:
             prepare: rustup target add x86_64-pc-windows-gnu
           - script: autoscaling/run
             binary: true
-            packages: buildah busybox-static containerd debootstrap docker.io iptables runc tini
+            packages: buildah busybox-static containerd debootstrap docker.io iptables netavark runc tini
             prepare: cargo build --release --locked --package lictor-dist
           - script: bridge/run
             binary: true
