@@ -51,7 +51,7 @@ pub enum EnrolmentError {
     Unsigned { node: NodeName, cause: String },
     #[error("auto_config.authorization: {0}")]
     Trust(#[from] JwtConfigError),
-    #[error("Failed JWT authorization: {0}{remedy}", remedy = introduction_remedy(.0))]
+    #[error("Failed JWT authorization: {0}")]
     Introduction(#[from] JwtError),
     #[error("Failed JWT claim assertion: {0}")]
     Assertion(String),
@@ -74,14 +74,6 @@ pub enum EnrolmentError {
         "{PERMISSION_DENIED}: this needs the token of an enrolled agent, or the certificate of a server of this cluster"
     )]
     NotMember,
-}
-
-/// The other errors name their own remedy, or are mistakes of the servers' configuration.
-const fn introduction_remedy(error: &JwtError) -> &'static str {
-    match error {
-        JwtError::Claims(_) => ": make a new invitation with `lictor secure join-token`, or a new intro_token",
-        _ => "",
-    }
 }
 
 /// What an introduction yields.

@@ -95,7 +95,9 @@ async fn retry_until_success<T>(
 
         let problem = error.to_string();
         let delay = match error {
-            AttemptError::Settings(failures) if failures.has_denial() => retry.refused(&problem),
+            AttemptError::Settings(failures) if failures.has_denial() => {
+                retry.refused(&format!("{problem}. {}", ConditionKind::Enrolment.remedy()))
+            }
             _ => retry.failed(&problem),
         };
 

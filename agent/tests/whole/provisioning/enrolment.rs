@@ -34,6 +34,7 @@ async fn an_invitation_admits_one_machine_until_its_token_is_deleted() {
     let tokens = tokens_of(&secure, "web1").await;
     let copy = secure.agent(9, "copy", &secure.config_dir("web1"), &["-node=web1"]);
     logged(&copy, "was used already").await;
+    logged(&copy, "repeat `lictor secure join-token` with all flags").await;
 
     enrol_again(&mut first);
     secure.joined(&first).await;
