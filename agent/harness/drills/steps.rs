@@ -73,6 +73,8 @@ impl Site<'_> {
 
     /// docs/servers.md, "Replace a lost server": on the same machine, or on a new one.
     async fn replace_lost(&mut self) -> Result<()> {
+        // After a removal, the leader would keep the lost voter to reach the former size.
+        self.declare_size().await?;
         let lost = self.lose_any().await?;
         if self.rng.random() {
             self.set_retry_join(host(&lost), &self.server_hosts())?;
