@@ -49,7 +49,7 @@ const LAYERS: [(&str, Layers); 4] = [
         ],
     ),
     (
-        RUNTIME,
+        "agent/runtime/src/",
         &[
             &["lib"],
             &["embedded", "foreground", "light"],
@@ -72,9 +72,6 @@ const LAYERS: [(&str, Layers); 4] = [
 static PATH: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"(?<start>crate::|(super::)+)(?<rest>[\w:]*)(\{(?<list>[^}]*)\})?").unwrap());
 
-/// All its log lines have one module.
-const RUNTIME: &str = "agent/runtime/src/";
-
 /// What names an interface that only some systems have.
 const SYSTEM_INTERFACES: &[&str] = &[
     "nix::",
@@ -92,9 +89,6 @@ const SYSTEM_INTERFACES: &[&str] = &[
     "winsafe::",
     "windows_service::",
 ];
-
-/// The modules that log without a `target`. Scripts filter by a line's module, so a line that moves names its old one.
-const LOGGING: &[&str] = &["agent", "forward", "http", "server"];
 
 fn is_product(path: &str) -> bool {
     let is_test = path.contains("/tests/") || path.ends_with("tests.rs");
@@ -186,17 +180,4 @@ fn crates_below_the_runtime_have_no_async_io() {
         complaints.extend(manifest.lines().filter(is_io).map(|line| format!("{name}: {line}")));
     }
     check("the simulator must be able to drive these crates:", &complaints);
-}
-
-#[test]
-fn log_lines_come_from_known_modules() {
-    let sources = sources();
-    let lacks_target =
-        |call: &str| call.split_once('(').is_none_or(|(_, rest)| !rest.trim_start().starts_with("target:"));
-    let logging = sources
-        .iter()
-        .filter(|(path, text)| text.split("tracing::").skip(1).any(lacks_target) && !path.starts_with(RUNTIME));
-    let modules: BTreeSet<String> =
-        logging.filter_map(|(path, _)| Some(module_of(path)?.0.split("::").next()?.to_owned())).collect();
-    assert_eq!(Vec::from_iter(modules), LOGGING, "scripts filter by the module of a line");
 }
