@@ -294,6 +294,8 @@ async fn a_new_root_a_restart_and_the_loss_of_all_servers_fail_no_request() {
         client.kill();
         mesh.expect_connected(&web, 0).await;
         client.start();
+        // Envoy counts as connected from the start of an attempt, so that does not show that the agent listens.
+        mesh.secure.cluster.up(client).await;
     };
     let streams = async || {
         mesh.expect_connected(&web, 1).await;
