@@ -21,6 +21,8 @@ summary() {
     status=1
     echo "FAILED OR INTERRUPTED: ${name##*/}"
     sed -n 's/^test \(.*\) \.\.\. FAILED$/  \1/p' "$name"
+    # A long log may be shown only in part, so the causes are repeated.
+    grep -a -A 2 -m 10 ' panicked at ' "$name" | cut -c 1-500 || true
   done
   rm -rf "$work"
   exit "$status"
