@@ -299,9 +299,11 @@ impl Settings<'_> {
     fn acl(&self) -> AclConfig {
         let either = |path, older| self.text(path).or_else(|| self.text(older));
         let ttl = self.duration("acl.token_ttl", self.duration("acl_ttl", SECOND * 30));
+        let policy = either("acl.default_policy", "acl_default_policy");
         AclConfig {
             enabled: self.on("acl.enabled"),
-            open: either("acl.default_policy", "acl_default_policy") != Some("deny"),
+            open: policy != Some("deny"),
+            has_policy: policy.is_some(),
             down: match either("acl.down_policy", "acl_down_policy") {
                 Some("allow") => DownPolicy::Allow,
                 Some("deny") => DownPolicy::Deny,

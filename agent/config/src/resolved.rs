@@ -169,6 +169,8 @@ pub struct AclConfig {
     pub enabled: bool,
     /// Whether the default policy is `allow`.
     pub open: bool,
+    /// Whether that policy is configured. Otherwise a client agent follows its servers.
+    pub has_policy: bool,
     /// How a client agent resolves tokens while no server is reachable.
     pub down: DownPolicy,
     /// How long a client agent caches a resolved token.

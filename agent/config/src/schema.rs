@@ -92,7 +92,7 @@ macro_rules! rows {
 /// say it. A block is named by the paths of its keys.
 const TABLE: &[Row] = rows! {
     "acl.create_tokens" Boolean Works("false") "After an election or restore, the leader creates `acl.tokens.agent` and `acl.tokens.dns` if they are missing. Not in Consul.";
-    "acl.default_policy" OneOf("allow deny") Works("allow") "Policy for requests that no rule covers. A server with `acl.enabled` must set it, except with `-dev`.";
+    "acl.default_policy" OneOf("allow deny") Works("allow") "Policy for requests that no rule covers. A server with `acl.enabled` must set it, except with `-dev`. A client agent without it follows its servers.";
     "acl.disabled_ttl" Duration Unused("0s") "Interval between checks of whether ACLs are enabled.";
     "acl.down_policy" OneOf("allow deny extend-cache async-cache") Works("extend-cache") "Policy on a client agent while no leader is reachable.";
     "acl.enable_key_list_policy" Boolean Works("false") "Requires the `list` permission for recursive reads of keys.";

@@ -25,6 +25,11 @@ struct Entry {
 }
 
 impl Rights {
+    /// Whether the default policy is `allow`.
+    pub const fn is_open(&self) -> bool {
+        self.open
+    }
+
     /// The one service that these rules let a token register, beside its proxy.
     pub fn own_service(&self) -> Option<&str> {
         let writes = |entry: &&Entry| entry.resource == Resource::Service && entry.level == Level::Write;

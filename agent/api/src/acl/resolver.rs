@@ -12,6 +12,8 @@ use lictor_config::{AclConfig, AgentToken, AgentTokens, DownPolicy};
 use lictor_local::Credential;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 use uuid::Uuid;
@@ -93,6 +95,8 @@ pub struct TokenResolver {
     /// The agent's tokens as last configured, without changes made through the API.
     configured: RwLock<AgentTokens>,
     cache: RwLock<TokenCache>,
+    /// The default policy in the servers' last response; `deny` before the first. A server has its own.
+    are_servers_open: AtomicBool,
 }
 
 fn read<T>(lock: &RwLock<T>) -> RwLockReadGuard<'_, T> {
@@ -107,7 +111,8 @@ impl TokenResolver {
     /// The resolver of this agent.
     pub fn of_agent(Facts { config, node_name, .. }: &Facts) -> Self {
         let is_invited = config.auto_config.introduction.is_some();
-        Self { is_invited, ..Self::new(&config.acl, &config.datacenter, node_name) }
+        let are_servers_open = AtomicBool::new(config.server && config.acl.open);
+        Self { is_invited, are_servers_open, ..Self::new(&config.acl, &config.datacenter, node_name) }
     }
 
     pub(crate) fn new(config: &AclConfig, datacenter: &str, node: &NodeName) -> Self {
@@ -120,6 +125,7 @@ impl TokenResolver {
             node: node.clone(),
             anyone: Arc::new(ANYONE.clone()),
             cache: RwLock::default(),
+            are_servers_open: AtomicBool::new(false),
         }
     }
 
@@ -130,6 +136,20 @@ impl TokenResolver {
 
     pub const fn config(&self) -> &AclConfig {
         &self.config
+    }
+
+    /// Whether what no rule covers is allowed: as configured, or else as the servers have last said.
+    pub fn allows_by_default(&self) -> bool {
+        match self.config.enabled && !self.config.has_policy {
+            true => self.are_servers_open.load(Relaxed),
+            false => self.config.allows_by_default(),
+        }
+    }
+
+    fn note_default_policy(&self, response: &Result<ResolvedToken, TokenError>) {
+        if let Ok(token) = response {
+            self.are_servers_open.store(token.rights.is_open(), Relaxed);
+        }
     }
 
     /// The agent's own tokens.
@@ -284,6 +304,7 @@ impl TokenResolver {
         response: Result<ResolvedToken, TokenError>,
         now: Instant,
     ) -> Result<Arc<Caller>, TokenError> {
+        self.note_default_policy(&response);
         write(&self.cache).insert(secret, response, now)
     }
 
@@ -297,6 +318,7 @@ impl TokenResolver {
         age: Duration,
         now_ms: u64,
     ) -> Option<Result<Arc<Caller>, TokenError>> {
+        self.note_default_policy(&response);
         let mut cache = write(&self.cache);
         let confirmed = requested - age;
         let cached = cache.callers.get(secret).cloned();
@@ -355,7 +377,7 @@ impl TokenResolver {
             _ if has_expired => by_default(false),
             DownPolicy::Allow => self.anyone(),
             DownPolicy::Deny => by_default(false),
-            DownPolicy::ExtendCache => last.unwrap_or_else(|| by_default(self.config.open)),
+            DownPolicy::ExtendCache => last.unwrap_or_else(|| by_default(self.allows_by_default())),
         }
     }
 }
@@ -370,6 +392,8 @@ impl From<ResolvedToken> for Caller {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use lictor_catalog::Authorizer as _;
+    use lictor_catalog::acl::Access;
 
     /// Whether the token is accepted after a response at `second`; `None` if `down_policy` decides.
     fn admit(cache: &TokenResolver, exists: bool, second: u64, age: u64) -> Option<bool> {
@@ -386,6 +410,29 @@ mod tests {
     fn cache(down: DownPolicy) -> TokenResolver {
         let config = AclConfig { enabled: true, down, ttl: Duration::from_secs(30), ..AclConfig::default() };
         TokenResolver::new(&config, "dc1", &"node".into())
+    }
+
+    #[test]
+    fn without_servers_an_unset_default_policy_is_their_last_one() {
+        let may_write = |resolver: &TokenResolver| {
+            resolver.without_servers("invented", None, 0).may.allows(Access::Write, Resource::Service, "web")
+        };
+        let learn = |resolver: &TokenResolver, open| {
+            let token =
+                ResolvedToken { accessor: None, rights: Rights::new(open, &[]), expires_ms: None, by_roles: false };
+            resolver.admit("", Ok(token), at(1), Duration::ZERO, 0).unwrap().unwrap();
+        };
+
+        for configured in [None, Some(false), Some(true)] {
+            let open = configured != Some(false);
+            let config = AclConfig { enabled: true, open, has_policy: configured.is_some(), ..AclConfig::default() };
+            let resolver = TokenResolver::new(&config, "dc1", &"node".into());
+            assert_eq!(may_write(&resolver), configured == Some(true));
+            for servers in [true, false] {
+                learn(&resolver, servers);
+                assert_eq!(may_write(&resolver), configured.unwrap_or(servers));
+            }
+        }
     }
 
     #[test]

@@ -81,8 +81,7 @@ pub(super) fn with_default_policy<H: Host>(host: &H, request: &RequestContext<'_
     if reply.status != 200 || request.route.pattern.template() != MATCH {
         return reply;
     }
-    let config = &host.facts().config;
-    let by_acl = || reply.header(DEFAULT_POLICY).is_none().then(|| config.acl.allows_by_default());
+    let by_acl = || reply.header(DEFAULT_POLICY).is_none().then(|| host.resolver().allows_by_default());
     let Some(allows) = host.facts().config.intentions_allow.or_else(by_acl) else { return reply };
     reply.without(&[DEFAULT_POLICY]).with(DEFAULT_POLICY, if allows { "allow" } else { "deny" })
 }
