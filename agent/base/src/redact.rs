@@ -2,6 +2,8 @@
 
 /// Arguments of a cloud provider that are never secret.
 const PUBLIC_ARGUMENTS: [&str; 7] = ["provider", "region", "tag_key", "tag_value", "service", "domain", "timeout"];
+/// Parameters of a health check's URL that are never secret.
+const PUBLIC_PARAMETERS: [&str; 5] = ["format", "full", "passing", "pretty", "verbose"];
 
 /// A URL with `***` for its password. The URL may be invalid, since that is when errors quote it.
 pub fn url(url: &str) -> String {
@@ -23,6 +25,23 @@ pub fn url(url: &str) -> String {
         (Some(colon), Some(end)) if colon < end => format!("{}:***{}", &url[..start + colon], &rest[end..]),
         _ => url.to_owned(),
     }
+}
+
+/// A URL for the output of a check, which every caller of the service may read. It also has `***` for its user and for the
+/// values in its query, since either may be an API key.
+pub fn published_url(text: &str) -> String {
+    let text = url(text);
+    let start = text.find("://").map_or(0, |scheme| scheme + 3);
+    let (scheme, rest) = text.split_at(start);
+    let rest = rest.find(":***@").map_or(rest, |colon| &rest[colon + 1..]);
+    let Some((address, query)) = rest.split_once('?') else { return format!("{scheme}{rest}") };
+
+    let parameters = query.split('&').map(|parameter| match parameter.split_once('=') {
+        _ if PUBLIC_PARAMETERS.contains(&parameter.split('=').next().unwrap_or_default()) => parameter.to_owned(),
+        Some((name, _)) => format!("{name}=***"),
+        None => "***".to_owned(),
+    });
+    format!("{scheme}{address}?{}", Vec::from_iter(parameters).join("&"))
 }
 
 /// A text without the passwords of the URLs in it.
@@ -71,6 +90,17 @@ mod tests {
             assert_eq!(url(plain), plain);
         }
         assert_eq!(urls(r#"a:b@c ["x://u:p@h","y://:p@h"]"#), r#"a:b@c ["x://u:***@h","y://:***@h"]"#);
+    }
+
+    #[test]
+    fn a_published_url_has_neither_a_user_nor_the_values_of_its_query() {
+        for (given, expected) in [
+            ("https://KEY:x@h/ready", "https://***@h/ready"),
+            ("https://KEY@h/ready?api_key=KEY&format=text&KEY", "https://***@h/ready?api_key=***&format=text&***"),
+            ("http://h:80/a@b?passing", "http://h:80/a@b?passing"),
+        ] {
+            assert_eq!(published_url(given), expected);
+        }
     }
 
     #[test]

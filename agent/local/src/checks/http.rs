@@ -49,7 +49,7 @@ impl HttpCheck {
         let output = format!(
             "HTTP {} {}: {code} {reason} Output: {}",
             self.method(),
-            lictor_base::redact::url(&self.url),
+            lictor_base::redact::published_url(&self.url),
             body.text()
         );
         Verdict::of(status, output)

@@ -326,7 +326,7 @@ async fn read_outcome(mut response: Response<Incoming>, probe: &HttpProbe<'_>) -
             Err(outcome) => return outcome,
         }
 
-        let url = lictor_base::redact::url(probe.url);
+        let url = lictor_base::redact::published_url(probe.url);
         let pattern = pattern.as_str();
         let body = body.finish().text();
         let cause = format!(
@@ -348,7 +348,7 @@ pub(super) fn authority(url: &Url) -> String {
 /// The name of a request in error messages, as in Go: `Get "http://…"`.
 pub(super) fn name(method: &str, url: &str) -> String {
     let (first, rest) = method.split_at_checked(1).unwrap_or((method, ""));
-    format!("{first}{} {:?}", rest.to_ascii_lowercase(), lictor_base::redact::url(url))
+    format!("{first}{} {:?}", rest.to_ascii_lowercase(), lictor_base::redact::published_url(url))
 }
 
 /// Why the headers of a check cannot be sent.

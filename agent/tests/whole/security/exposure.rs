@@ -132,8 +132,7 @@ async fn credentials_in_urls_and_join_entries_are_not_shown() {
     );
     let agent = dev(&cluster, &[&config]).await;
     let get = async |path| cluster.get(&agent, path).await.unwrap().1;
-    until("both outputs", async || (get("/v1/agent/checks").await.matches("user:***@").count() == 2).then_some(()))
-        .await;
+    until("both outputs", async || (get("/v1/agent/checks").await.matches("//***@").count() == 2).then_some(())).await;
     let logged = || ["join failed", "watch handler"].iter().all(|line| agent.log().contains(line));
     until("both failures", async || logged().then_some(())).await;
     let error = lictor(None, &["members", &format!("-http-addr={closed}")]).2;
