@@ -35,7 +35,7 @@ impl Role {
             return None;
         }
 
-        let needed = self.feature_level().max(level_min);
+        let needed = self.needed_level();
         let describe = |member: &Member| {
             let offered = ServerTags::of(member)?.level;
             (offered < needed).then(|| format!("{} supports feature level {offered}, and needs {needed}", member.name))

@@ -7,7 +7,7 @@
 //! after every server offers it. Until then, every data directory must open in the previous release.
 //!
 //! [`LEVEL_MIN`] has neither a wait nor a hold: a leader commits it before any other write, so no code above the replica
-//! knows a lower level. A server that does not support it is outdated, and gets no message of consensus.
+//! knows a lower level. A server that does not support it, or the cluster's level, is outdated, and gets no message of consensus.
 
 use super::Role;
 use crate::effect::Effect;
@@ -64,7 +64,7 @@ impl Role {
 
     /// The level above which a rise is delayed, unless this release has none.
     fn level_to_hold(&self) -> Option<u32> {
-        Some(self.feature_level().max(self.config.level_min())).filter(|level| *level < FEATURE_LEVEL)
+        Some(self.needed_level()).filter(|level| *level < FEATURE_LEVEL)
     }
 
     pub(super) fn begin_hold(&mut self) {
@@ -165,11 +165,16 @@ impl Role {
         self.replica.as_mut().is_some_and(|replica| replica.propose_first_level(level))
     }
 
-    /// Finds the servers that do not support the minimum level.
+    /// The feature level that a server must support.
+    pub(super) fn needed_level(&self) -> u32 {
+        self.feature_level().max(self.config.level_min())
+    }
+
+    /// Finds the servers that do not support [`Self::needed_level`].
     pub(super) fn update_outdated(&mut self) {
         let servers = self.servers.iter().filter_map(ServerTags::of);
         self.outdated =
-            servers.filter(|tags| tags.level < self.config.level_min()).filter_map(|tags| tags.engine).collect();
+            servers.filter(|tags| tags.level < self.needed_level()).filter_map(|tags| tags.engine).collect();
     }
 
     pub(super) fn upgrade_status(&mut self, now: Instant) -> UpgradeStatus {
