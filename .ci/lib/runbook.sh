@@ -38,7 +38,7 @@ has_shown_output() {
 # The steps that an operator may interrupt or repeat.
 repeatable=(security.md#{renew-the-servers-certificates:{1,2},replace-the-ca:{1,2,3},encrypt-gossip:1,a-lost-machine:3,a-stolen-directory:4}
   security.md#a-destroyed-directory:{6,7,8} servers.md#{add-a-server:1,replace-a-lost-server:{1,2},remove-a-server:2}
-  backup.md#{restore:1,recover-single-keys:2,rebuild-a-cluster:{1,2,4}})
+  backup.md#{restore:1,recover-single-keys:3,rebuild-a-cluster:{1,2,4}})
 
 # stumble PAGE#ANCHOR NUMBER: by chance runs the step, or runs it with each `lictor` killed after some milliseconds.
 stumble() {

@@ -338,7 +338,7 @@ scenario_restore() {
   expect "the key is changed" lictor kv put config/color "after-$color"
   step backup.md#restore 1
   # An interrupted command may have lost its response.
-  expect "what was kept is named" grep "were kept as they are.*tokens" steps.log ./s*/agent.log
+  expect "what was kept is named" grep "are kept as they are.*tokens" steps.log ./s*/agent.log
   expect "the deleted token stays deleted" prints '^$' sh -c "lictor acl token list | grep $ID"
   expect "the newer one stays" lictor acl token read -accessor-id="$newer"
   expect_restored_key
@@ -350,7 +350,7 @@ scenario_restore() {
 scenario_recover_keys() {
   fetch_backup backup.md#recover-single-keys
   expect "the key is deleted" lictor kv delete config/color
-  step backup.md#recover-single-keys 2 3
+  step backup.md#recover-single-keys 2 3 4
   expect_restored_key
 }
 

@@ -11,6 +11,7 @@ use crate::model::{
 };
 use crate::replication::ReplicationCommand;
 use crate::shared_node::{InstanceChange, SharedNodeCommand};
+use crate::store::Edit;
 use crate::txn::{Txn, TxnOp, TxnPut};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -28,7 +29,8 @@ use uuid::Uuid;
 /// session checks, Vault and the bridge to Consul; level 14 the predecessors of a restored cluster, typed results of checks, and
 /// verdicts of callers; level 15 stored invitations; level 16 reboots, lost nodes in a minimum, lasting revocations,
 /// and the shared node; level 17 the instances and first failures of checks in the journal, lasting deletions of
-/// configured tokens, credentials for the server port, and restores that take only the data.
+/// configured tokens, credentials for the server port, and restores that take only the data; level 18 restores by edits,
+/// whole restores that keep the locks, and the date of a cluster's founding.
 ///
 /// Level 18 is for everything that 0.5.0 is the first to store.
 pub const FEATURE_LEVEL: u32 = 18;
@@ -89,6 +91,10 @@ pub(crate) const CREDENTIALS_LEVEL: u32 = 17;
 const DATA_RESTORE_LEVEL: u32 = 17;
 /// The feature level from which a registration means the same on the shared node as at an agent.
 pub(crate) const SHARED_DEFINITIONS_LEVEL: u32 = 17;
+/// The feature level of [`RestoreCommand::StageEdits`] and the variants after it.
+pub const EDITS_LEVEL: u32 = 18;
+/// The feature level from which a change of the clock keeps the date of the cluster's founding.
+pub(crate) const FOUNDING_LEVEL: u32 = 18;
 
 /// First byte of every encoded entry.
 const FORMAT: u8 = 1;
@@ -206,6 +212,12 @@ impl Command {
             Self::Restore(RestoreCommand::Stage { number: 0, rows, .. }) => return crate::store::level_of(rows),
             Self::Restore(RestoreCommand::CommitAsSuccessor { .. }) => return SUCCESSOR_LEVEL,
             Self::Restore(RestoreCommand::CommitData { .. }) => return DATA_RESTORE_LEVEL,
+            Self::Restore(
+                RestoreCommand::StageEdits { .. }
+                | RestoreCommand::CommitEdits { .. }
+                | RestoreCommand::Continue
+                | RestoreCommand::CommitKeepingLocks { .. },
+            ) => return EDITS_LEVEL,
             Self::Acl(AclCommand::Create(AclRow::SpelledToken(..)) | AclCommand::Update(AclRow::SpelledToken(..))) => {
                 return SPELLING_LEVEL;
             }
@@ -614,6 +626,33 @@ pub enum RestoreCommand {
     },
     /// As [`Self::Commit`], for a backup of this cluster. It takes the data, and keeps today's trust, agents and locks.
     CommitData {
+        /// The restore.
+        id: u64,
+        /// How many [`Self::Stage`] there were.
+        count: u64,
+    },
+    /// The next edits of a restore that needs no [`Self::Begin`]. The first drop whatever edits were staged before.
+    StageEdits {
+        /// The restore.
+        id: u64,
+        /// How many such steps came before.
+        number: u64,
+        /// Some of [`Store::restore_edits`](crate::Store::restore_edits).
+        edits: Vec<Edit>,
+    },
+    /// Applies the staged edits, or the first of them.
+    CommitEdits {
+        /// The restore.
+        id: u64,
+        /// How many [`Self::StageEdits`] there were.
+        count: u64,
+        /// The highest index of the state from which they were planned.
+        base: Index,
+    },
+    /// Applies the next of the committed edits. The leader proposes it until none are left.
+    Continue,
+    /// As [`Self::Commit`], for a backup of this cluster. It keeps today's sessions, locks and autopilot settings.
+    CommitKeepingLocks {
         /// The restore.
         id: u64,
         /// How many [`Self::Stage`] there were.

@@ -50,13 +50,19 @@ pub struct Manifest {
     pub source: Source,
 }
 
-/// Where a backup was saved. Consul and earlier releases do not say.
+/// Where and when a backup was saved. Consul and earlier releases do not say.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Source {
     #[serde(rename = "Datacenter", skip_serializing_if = "Option::is_none")]
     pub datacenter: Option<String>,
     #[serde(rename = "Cluster", skip_serializing_if = "Option::is_none")]
     pub cluster: Option<Uuid>,
+    /// The cluster, if the credentials were removed. Its agents must not follow such a backup, so `cluster` is `None`.
+    #[serde(rename = "FilteredCluster", skip_serializing_if = "Option::is_none")]
+    pub filtered_cluster: Option<Uuid>,
+    /// In Unix ms.
+    #[serde(rename = "SavedAt", skip_serializing_if = "Option::is_none")]
+    pub saved_ms: Option<u64>,
 }
 
 /// The servers at the time of the backup. For information only: a restore does not change the servers.

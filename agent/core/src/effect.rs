@@ -24,6 +24,24 @@ use uuid::Uuid;
 /// Identifies a request; its answer carries the same ticket.
 pub type Ticket = u64;
 
+/// The state that a restore has replaced. It has the writes that arrived after the save before that restore.
+#[derive(Debug)]
+pub struct ReplacedState {
+    /// The ID of the restore.
+    pub restore: u64,
+    /// When it was committed by the log's clock, and so the same at every server and start.
+    pub unix_ms: u64,
+    pub store: Store,
+}
+
+impl ReplacedState {
+    /// `None` unless the entry between these states has committed a restore.
+    pub(crate) fn of(former: Store, present: &Store) -> Option<Box<Self>> {
+        let restore = present.last_restore().filter(|id| former.last_restore() != Some(*id))?;
+        Some(Box::new(Self { restore, unix_ms: present.clock().saturating_add(present.time_ms()), store: former }))
+    }
+}
+
 /// One batch for the log store. [`Event::Stored`](crate::event::Event::Stored) reports that it is written.
 #[derive(Debug)]
 pub struct Job {
@@ -102,6 +120,8 @@ pub enum Effect {
     Store(Job),
     /// A state that is no longer needed. Dropping it takes long, so that is done on another thread.
     Retire(Store),
+    /// Save this state before the log is compacted. Until then, a restart repeats the effect.
+    SaveReplaced(Box<ReplacedState>),
     /// Run a check once; its outcome returns as an event.
     Probe {
         run: Run,

@@ -28,7 +28,7 @@ use lictor_dispatch::dispatch;
 use lictor_gossip::MemberStatus;
 use serde_json::json;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The services that agents and applications register, each with its number of checks.
@@ -132,6 +132,8 @@ pub(super) struct Discovery {
     last_restore: Option<u64>,
     /// No operator has asked for a whole restore.
     pub(super) restores_only_data: bool,
+    /// The states that servers have saved for undoing a restore.
+    pub(super) former_data: Arc<Mutex<Vec<Store>>>,
     /// When the workload runs next; `None` until it is started.
     next_tick: Option<u64>,
     rng: Rng,
@@ -155,6 +157,7 @@ impl Discovery {
             conditions: BTreeMap::new(),
             last_restore: None,
             restores_only_data: false,
+            former_data: Arc::default(),
             next_tick: None,
             rng,
         }
@@ -180,7 +183,8 @@ impl Discovery {
     }
 
     pub(super) fn has_restored(&self) -> bool {
-        self.states.last_key_value().is_some_and(|(_, (_, store))| store.last_restore().is_some())
+        let last = self.states.last_key_value();
+        self.restores_only_data || last.is_some_and(|(_, (_, store))| store.last_restore().is_some())
     }
 
     /// What `read` returns for the catalog over time, in order.

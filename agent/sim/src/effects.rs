@@ -113,6 +113,7 @@ impl World {
             // These effects change nothing that is simulated.
             Effect::Told { after: _ } | Effect::MarkDuplicate(_) => {}
             Effect::Retire(store) => drop(store),
+            Effect::SaveReplaced(replaced) => lictor_base::sync::lock(&self.discovery.former_data).push(replaced.store),
             Effect::Persist { ticket, writes } => self.persist(node, ticket, writes),
             Effect::Publish { view, touched } => self.publish(node, view, touched),
             Effect::PublishLocal(local) => self.publish_local(node, local),

@@ -723,5 +723,6 @@ pub(super) const fn effect_number(effect: &Effect) -> u64 {
         Effect::ServersChanged => 30,
         Effect::PublishDenied(_) => 31,
         Effect::PublishWithdrawn(_) => 32,
+        Effect::SaveReplaced(_) => 33,
     }
 }

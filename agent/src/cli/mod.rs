@@ -402,8 +402,8 @@ const VERBS: &[Verb] = &[
             Verb::Leaf(
                 "restore",
                 "Replaces the cluster's data with a snapshot's",
-                snapshot::restore_arguments,
-                snapshot::restore,
+                snapshot::restore::arguments,
+                snapshot::restore::run,
             ),
             Verb::Leaf("save", "Saves a snapshot of the catalog into a file", snapshot::save_arguments, snapshot::save),
         ],
@@ -515,7 +515,7 @@ pub fn main() -> ExitCode {
         && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     let consul = std::env::args_os().next().is_some_and(|path| os::is_program_named(Path::new(&path), "consul"));
     let world = Environment { env: |name| std::env::var(name).ok(), bold, consul, saw_filtered: Default::default() };
-    let result = dispatch(VERBS, &matches, &world).map(|output| visibility::explain_empty(output, &matches, &world));
+    let result = dispatch(VERBS, &matches, &world).map(|output| visibility::explain_hidden(output, &matches, &world));
     lictor_runtime::telemetry::queue::flush();
     result.unwrap_or_else(|failure| failed(&failure, &argv)).print()
 }

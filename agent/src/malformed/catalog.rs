@@ -4,6 +4,7 @@ use bytes::Bytes;
 use lictor_base::malformed::{Seeds, Verdict, assert_round_trip};
 use lictor_catalog::model::{DIMENSIONS, ServiceQuery, Template, Ttl, Weights};
 use lictor_catalog::query::execute;
+use lictor_catalog::store::Edit;
 use lictor_catalog::{
     AllowAll, Authority, Check, Command, Coordinate, Deregister, Entry, Execution, Index, KvCommand, Node,
     NodeCoordinate, PreparedCommand, PreparedQuery, Register, Restore, RestoreCommand, Sequencer, Service, Session,
@@ -157,6 +158,12 @@ fn commands() -> Vec<Command> {
         }),
         Command::Restore(RestoreCommand::Commit { id: 5, count: 1 }),
         Command::Restore(RestoreCommand::Abort { id: 5 }),
+        Command::Restore(RestoreCommand::StageEdits {
+            id: 6,
+            number: 0,
+            edits: vec![Edit::DeleteKey("t".to_owned()), Edit::DeleteNode("N1".into())],
+        }),
+        Command::Restore(RestoreCommand::CommitEdits { id: 6, count: 1, base: Index(50) }),
     ]
 }
 

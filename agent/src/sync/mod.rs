@@ -13,9 +13,6 @@
 pub(crate) mod docker;
 pub(crate) mod kubernetes;
 
-/// The key of metadata that names the system that has registered a row.
-pub(crate) const EXTERNAL_SOURCE_KEY: &str = "external-source";
-
 /// What [`service_name`] accepts.
 const SERVICE_NAME_FORM: &str = "up to 255 letters, digits, - _ and ., and not consul";
 

@@ -88,6 +88,11 @@ impl Check {
         Self { status: other.status, output: other.output.clone(), ..self.clone() }.with_contact(other.typed_contact())
     }
 
+    /// Compares two versions of one check, apart from their results.
+    pub(crate) fn has_definition_of(&self, other: &Self) -> bool {
+        self.with_result_of(other).equals_except_output(other)
+    }
+
     /// Compares two versions of one check, apart from the output and what the store fills in.
     #[doc(hidden)]
     pub fn equals_except_output(&self, other: &Self) -> bool {

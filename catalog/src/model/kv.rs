@@ -31,6 +31,18 @@ pub struct KvEntry<'a> {
     pub modify_index: Index,
 }
 
+impl KvEntry<'_> {
+    /// Whether it is a held lock, or lists the holders of a semaphore. Its value is then its holders' state, and no data.
+    pub const fn is_live(&self) -> bool {
+        self.session.is_some() || self.flags == SEMAPHORE_FLAGS
+    }
+}
+
+/// Whether a key is in the folder with this name, or is the key of that name. A final slash names only the folder.
+pub fn is_in_folder(key: &str, name: &str) -> bool {
+    key.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('/') || name.ends_with('/'))
+}
+
 /// An entry as it is stored and shared: packed into one allocation, since there may be millions of keys.
 #[derive(Clone, PartialEq, Eq)]
 pub struct KvRow(Arc<[u8]>);

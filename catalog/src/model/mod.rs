@@ -27,9 +27,9 @@ pub use condition::{Condition, ConditionKind};
 pub use coordinate::{Coordinate, DIMENSIONS, NodeCoordinate, NotFinite};
 pub use extension::Extension;
 pub use journal::{Attribution, Dependency, Event, EventKind, JournalEntry, ServerState, Turn};
-pub use kv::{KvEntry, KvRow, LOCK_FLAGS, SEMAPHORE_FLAGS};
+pub use kv::{KvEntry, KvRow, LOCK_FLAGS, SEMAPHORE_FLAGS, is_in_folder};
 pub use name::{CheckId, NodeName, ServiceId, ServiceName, folded, is_below};
-pub use node::{GOSSIP_KEYS_META, HOST_NAME_META, NO_GOSSIP_META, Node, VERSION_META};
+pub use node::{EXTERNAL_SOURCE_KEY, GOSSIP_KEYS_META, HOST_NAME_META, NO_GOSSIP_META, Node, VERSION_META};
 pub use prepared::{Failover, FailoverTarget, PreparedQuery, ServiceQuery, Template};
 pub use service::{Connect, Locality, Service, ServiceAddress, ServiceKind, ServicePort, Weights};
 pub use session::{

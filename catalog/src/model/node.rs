@@ -15,6 +15,8 @@ pub const GOSSIP_KEYS_META: &str = "lictor-gossip-keys";
 /// The key of the metadata with the host name of a group's machine, whose node name comes from the servers.
 #[doc(hidden)]
 pub const HOST_NAME_META: &str = "lictor-hostname";
+/// The key of the metadata that names the system that has registered a node or an instance.
+pub const EXTERNAL_SOURCE_KEY: &str = "external-source";
 
 /// A machine, or what stands for one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -101,7 +101,7 @@ impl Store {
             Command::Acl(command) => self.apply_acl(command, &mut change),
             Command::Enrolment(command) => self.apply_enrolment(command, &mut change),
             Command::Clock(zero_ms) => {
-                self.history.zero_ms = *zero_ms;
+                self.set_clock(*zero_ms);
                 self.clock_changed(&mut change);
                 Outcome::Done
             }

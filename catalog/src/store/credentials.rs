@@ -4,6 +4,7 @@ use super::Store;
 use super::configured_tokens::ConfiguredTokens;
 use super::delays::Delays;
 use super::mesh::Mesh;
+use super::patch::Patch;
 use super::replication::Secondary;
 use super::shared_definitions::SharedDefinitions;
 use crate::command::SessionCommand;
@@ -42,6 +43,8 @@ impl Store {
             bridge: None,
             predecessors: Vec::new(),
             staging: None,
+            patch: Patch::default(),
+            first_clock_ms: 0,
             delays: Delays::default(),
             index: store.index,
             time_ms: store.time_ms,

@@ -144,7 +144,7 @@ impl Store {
     }
 
     /// For a check of the type `session`, the name of the session that makes it pass.
-    fn session_name_of(&self, check: &Check) -> Option<String> {
+    pub(super) fn session_name_of(&self, check: &Check) -> Option<String> {
         if self.feature_level < HEALTH_LEVEL || check.kind != "session" {
             return None;
         }
@@ -181,7 +181,7 @@ impl Store {
         }
     }
 
-    fn sessions_changed(&mut self, session: &Arc<Session>, change: &mut Change) {
+    pub(super) fn sessions_changed(&mut self, session: &Arc<Session>, change: &mut Change) {
         change.sessions.push(Arc::clone(session));
         self.sessions.index = change.index;
         change.touch(Watch::Sessions);

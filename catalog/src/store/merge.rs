@@ -1,4 +1,5 @@
-//! Restores the data of a cluster's own backup. What is alive stays as it is today, and what has ended stays ended.
+//! Merges a cluster's own backup into its store, as [`CommitData`](crate::RestoreCommand::CommitData) does. These rules are
+//! released, and never change. From feature level 18, `patch` takes their place.
 //!
 //! Keys are taken whole. Nodes and config entries are written row by row, so that all that is derived from them follows.
 
@@ -43,7 +44,7 @@ impl Store {
     }
 
     /// Whether a node is external, so that no agent or application keeps it current.
-    fn is_data(&self, node: &Node) -> bool {
+    pub(super) fn is_data(&self, node: &Node) -> bool {
         !self.is_agent(node) && !node.is_mirror() && !is_shared_node(&node.name)
     }
 
@@ -88,9 +89,7 @@ impl Store {
     /// Registers an external node of the backup. Today's results of its checks stay.
     fn add_saved_rows(&mut self, node: &Node, backup: &Self, change: &mut Change) {
         let key = node.name.folded();
-        // Taking the ID of another node would remove that.
-        let id = node.id.filter(|id| self.node_by_id(*id).is_none_or(|holder| holder.name.folded() == key));
-        let node = Node { id, ..node.clone() };
+        let node = self.with_free_id(node);
 
         let needed = self.checks_of_sessions(&key);
         let has_result = |saved: &Check| {
@@ -113,7 +112,7 @@ impl Store {
     }
 
     /// The folded IDs of the checks on which the sessions of a node depend.
-    fn checks_of_sessions(&self, node: &str) -> BTreeSet<Arc<str>> {
+    pub(super) fn checks_of_sessions(&self, node: &str) -> BTreeSet<Arc<str>> {
         self.sessions.of_node(node).flat_map(|session| session.checks()).map(|id| folded(id).into()).collect()
     }
 

@@ -8,6 +8,7 @@ mod admission;
 mod apply;
 mod bridge;
 mod cached;
+mod changes;
 mod checks;
 mod conditions;
 mod configured_tokens;
@@ -31,12 +32,15 @@ mod merge;
 mod mesh;
 mod nodes;
 mod part;
+mod patch;
 mod prepared;
 mod range;
 mod register;
 mod removal;
 mod replication;
 mod restore;
+mod restore_edits;
+mod restore_locks;
 mod retention;
 mod rows;
 mod secondary;
@@ -51,20 +55,23 @@ mod tables;
 mod txn;
 
 pub use acl::{Acl, AclRefusal, written};
+pub use changes::ChangeCount;
 pub use delta::{Delta, PartHistory};
 pub(crate) use delta::{mix, mix_encoded};
 pub use import::{Import, ImportRow};
 pub(crate) use losses::Misses;
 pub use losses::{OutageCache, OutageWatch};
 pub use part::Scope;
+pub use patch::Edit;
 pub use range::{NodeRange, NodeVersions};
 pub use restore::{Census, Damaged, Restore};
+pub use restore_edits::{Folder, RestoreEdits};
 pub(crate) use retention::PoolKey;
 pub use shared_node::SharedNodeVersion;
 pub(crate) use staging::level_of;
 pub(crate) use txn::each;
 
-use crate::command::{AclRow, SessionCommand};
+use crate::command::{AclRow, FOUNDING_LEVEL, SessionCommand};
 use crate::model::{
     Authority, Autopilot, Check, CheckId, Index, KvRow, Node, NodeCoordinate, NodeName, PreparedQuery, Sequencer,
     Service, ServiceName, Session, folded,
@@ -104,6 +111,9 @@ pub struct Store {
     /// The clusters whose backups were restored here, the latest first.
     predecessors: Vec<Uuid>,
     staging: Option<Arc<Staging>>,
+    patch: patch::Patch,
+    /// The first [`Self::clock`] that was replaced at [`FOUNDING_LEVEL`] or later; else 0.
+    first_clock_ms: u64,
     /// What a partial store holds; `None` for the whole catalog.
     scope: Option<Scope>,
     pub(crate) nodes: Nodes,
@@ -244,6 +254,18 @@ impl Store {
     #[must_use]
     pub const fn clock(&self) -> u64 {
         self.history.zero_ms
+    }
+
+    /// When the cluster was founded, in Unix ms. Time without a leader below feature level 18 makes it later.
+    pub const fn founded_ms(&self) -> u64 {
+        if self.first_clock_ms > 0 { self.first_clock_ms } else { self.clock() }
+    }
+
+    fn set_clock(&mut self, zero_ms: u64) {
+        if self.feature_level >= FOUNDING_LEVEL {
+            self.first_clock_ms = self.founded_ms();
+        }
+        self.history.zero_ms = zero_ms;
     }
 
     /// The coordinate of a node.

@@ -127,7 +127,7 @@ impl Store {
     }
 
     /// A write that would leave the query equal is skipped.
-    fn put_prepared(&mut self, query: &PreparedQuery, change: &mut Change) -> Result<(), Refusal> {
+    pub(super) fn put_prepared(&mut self, query: &PreparedQuery, change: &mut Change) -> Result<(), Refusal> {
         let other = key(query).and_then(|name| self.prepared.named(&name)).filter(|other| other.id != query.id);
         if other.is_some() {
             return Err(Refusal::QueryNameTaken { name: query.name.clone() });

@@ -11,6 +11,7 @@ use crate::command::{LIVENESS_LEVEL, Register};
 use crate::model::{Check, CheckId, Event, Node, SERF_HEALTH, Service, ServiceId, ServiceName, Status, Turn, folded};
 use crate::shared_node::is_shared_node;
 use std::sync::Arc;
+use uuid::Uuid;
 
 impl Store {
     /// All or nothing: everything that can be refused is refused before the first change.
@@ -37,6 +38,30 @@ impl Store {
             self.bump_services_of(&node.name.folded(), change);
         }
         Ok(())
+    }
+
+    /// A node of another store, without its ID if a different node has that here. Taking the ID would remove that node.
+    pub(super) fn with_free_id(&self, node: &Node) -> Node {
+        let is_free = |id: &Uuid| self.node_by_id(*id).is_none_or(|holder| holder.name.folded() == node.name.folded());
+        Node { id: node.id.filter(is_free), ..node.clone() }
+    }
+
+    /// Writes the row of a node of another store, unless a live agent with another ID has its name.
+    pub(super) fn copy_node(&mut self, node: &Node, change: &mut Change) {
+        let _ = self.register_unprotected(&Register { node: self.with_free_id(node), ..Register::default() }, change);
+    }
+
+    /// Writes rows of another store, unless their node or the instance of a check is missing.
+    pub(super) fn register_on(
+        &mut self,
+        node: &str,
+        instance: Option<&Service>,
+        checks: Vec<Check>,
+        change: &mut Change,
+    ) {
+        let Some(node) = self.node(node).map(|node| Node::clone(node)) else { return };
+        let register = Register { node, skip_node_update: true, service: instance.cloned(), checks };
+        let _ = self.register_unprotected(&register, change);
     }
 
     /// Checks whether the registration is valid. If its node id moves here from another name, returns that name

@@ -7,6 +7,7 @@
 
 use super::apply::Change;
 use super::configured_tokens::ConfiguredTokens;
+use super::patch::Patch;
 use super::restore::Builder;
 use super::shared_definitions::SharedDefinitions;
 use super::snapshot::INDEX_MAX;
@@ -94,7 +95,15 @@ const fn needed_level(store: &Store) -> u32 {
 impl Store {
     /// This store without the state of restores and of a move: what a backup holds.
     pub fn without_staging(&self) -> Self {
-        Self { staging: None, bridge: None, restore_index: Index(0), predecessors: Vec::new(), ..self.clone() }
+        Self {
+            staging: None,
+            patch: Patch::default(),
+            first_clock_ms: 0,
+            bridge: None,
+            restore_index: Index(0),
+            predecessors: Vec::new(),
+            ..self.clone()
+        }
     }
 
     /// What [`RestoreCommand::CommitAsSuccessor`] has named, the latest first.
@@ -138,14 +147,32 @@ impl Store {
             RestoreCommand::CommitAsSuccessor { id, count, predecessors } => {
                 self.commit(*id, *count, predecessors, change)
             }
-            RestoreCommand::CommitData { id, .. } if self.restored == Some(*id) => Ok(()),
+            RestoreCommand::CommitData { id, .. } | RestoreCommand::CommitKeepingLocks { id, .. }
+                if self.restored == Some(*id) =>
+            {
+                Ok(())
+            }
             RestoreCommand::CommitData { id, count } => {
                 let backup = self.take_staged(*id, *count)?;
                 self.merge(&backup, *id, change);
                 Ok(())
             }
+            RestoreCommand::CommitKeepingLocks { id, count } => {
+                let backup = self.take_staged(*id, *count)?;
+                self.replace_keeping_locks(backup, *id, change);
+                Ok(())
+            }
+            RestoreCommand::StageEdits { id, number, edits } => self.stage_edits(*id, *number, edits),
+            RestoreCommand::CommitEdits { id, count, base } => self.commit_edits(*id, *count, *base, change),
+            RestoreCommand::Continue => {
+                self.apply_edits(change);
+                Ok(())
+            }
             RestoreCommand::Abort { id } => {
                 self.staging.take_if(|staging| staging.progress.id == *id);
+                if self.patch.id == *id {
+                    self.drop_staged_edits();
+                }
                 Ok(())
             }
         }
@@ -247,5 +274,14 @@ impl Store {
     pub(super) fn reap_staging(&mut self) {
         let now = self.time_ms;
         self.staging.take_if(|staging| now.saturating_sub(staging.progress.time_ms) >= ABANDONED_MS);
+        if self.patch.count > 0 && now.saturating_sub(self.patch.time_ms) >= ABANDONED_MS {
+            self.drop_staged_edits();
+        }
+    }
+
+    fn drop_staged_edits(&mut self) {
+        if !self.patch.is_committed() {
+            self.patch = Patch::default();
+        }
     }
 }

@@ -25,7 +25,7 @@ pub(super) struct Table {
     pub(super) in_same_cluster: SameCluster,
 }
 
-/// What the restore of a cluster's own backup does with a table.
+/// What `merge` does with a table.
 #[derive(Clone, Copy)]
 pub(super) enum SameCluster {
     /// The function changes the live store, given the backup.

@@ -13,6 +13,7 @@
 use super::decoded::{insert_check, insert_coordinate, insert_service, insert_session};
 use super::kv::Tombstone;
 use super::nodes::NodeRow;
+use super::patch::Patch;
 use super::rows::{each, encode, entries, one, sequence, values};
 use super::table::SameCluster::{Follow, Keep, KeepTrust, Merge};
 use super::table::{Field, Table};
@@ -30,7 +31,7 @@ macro_rules! field {
 /// Every table, in snapshot order. Formats never decrease along it.
 ///
 /// Formats 1 to 4 came with the feature levels 1 to 4. Later ones: 5 with level 6, 6 with 8, 7 with 9, 8 with 10, 9 with 11,
-/// 10 to 12 with 13, 13 with 14, 14 with 15, 15 with 16, and 16 with 17.
+/// 10 to 12 with 13, 13 with 14, 14 with 15, 15 with 16, 16 with 17, and 17 with 18.
 pub(super) static TABLES: &[Table] = &[
     Table {
         number: 1,
@@ -484,6 +485,28 @@ pub(super) static TABLES: &[Table] = &[
         encode: |store| sequence(store.shared_definitions.clone().into_iter()),
         decode: |store, rows| each(rows, |(id, definition)| _ = store.shared_definitions.insert(id, definition)),
         on_restore: None,
+        in_same_cluster: Keep,
+    },
+    Table {
+        number: 42,
+        name: "RestoreEdit",
+        format: 17,
+        header: &[field!(patch.id), field!(patch.count), field!(patch.time_ms), field!(patch.base.0)],
+        len: |store| store.patch.edits.len(),
+        encode: |store| sequence(store.patch.edits.clone().into_iter()),
+        decode: |store, rows| each(rows, |edit| store.patch.edits.push_back(edit)),
+        on_restore: Some(|store, _| store.patch = Patch::default()),
+        in_same_cluster: Keep,
+    },
+    Table {
+        number: 43,
+        name: "Founding",
+        format: 17,
+        header: &[field!(first_clock_ms)],
+        len: |_| 0,
+        encode: |_| sequence(std::iter::empty::<()>()),
+        decode: |_, _| Err(Damaged::Row),
+        on_restore: Some(|store, live| store.first_clock_ms = live.first_clock_ms),
         in_same_cluster: Keep,
     },
 ];

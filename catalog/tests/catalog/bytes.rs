@@ -190,7 +190,7 @@ fn encoded(store: &Store) -> Vec<u8> {
     store.chunks().flatten().collect()
 }
 
-fn hex(bytes: &[u8]) -> String {
+pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

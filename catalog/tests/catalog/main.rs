@@ -4,6 +4,7 @@ mod acl;
 mod bytes;
 mod coordinates;
 mod drain;
+mod edits;
 mod enrolment;
 mod merge;
 mod mesh;

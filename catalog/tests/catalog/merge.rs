@@ -1,4 +1,4 @@
-//! The restore of a cluster's own backup.
+//! The restore of a cluster's own backup at feature level 17.
 
 use bytes::Bytes;
 use lictor_catalog::model::{Behavior, CheckDefinition, PreparedQuery, SEMAPHORE_FLAGS, Session};
@@ -8,23 +8,23 @@ use lictor_catalog::{
 };
 use uuid::Uuid;
 
-struct Server(Store);
+pub(crate) struct Server(pub(crate) Store);
 
 impl Server {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let mut server = Self(Store::default());
         server.apply(Command::FeatureLevel(17));
         server.register("agent", "web", Check::serf_health(&"agent".into(), Status::Passing));
         server
     }
 
-    fn apply(&mut self, command: Command) {
+    pub(crate) fn apply(&mut self, command: Command) {
         let index = self.0.index().0 + 1;
         let outcome = self.0.apply(Index(index), &Entry { time_ms: index, id: 0, command }).outcome;
         assert!(!matches!(outcome, Outcome::Refused(_) | Outcome::Matched(false)), "{outcome:?}");
     }
 
-    fn register(&mut self, node: &str, service: &str, check: Check) {
+    pub(crate) fn register(&mut self, node: &str, service: &str, check: Check) {
         let node = Node { name: node.into(), ..Node::default() };
         let service = Some(Service { id: service.into(), name: service.into(), ..Service::default() });
         self.apply(Command::Register(Box::new(Register {
@@ -35,33 +35,33 @@ impl Server {
         })));
     }
 
-    fn open(&mut self, id: u128, node: &str, behavior: Behavior, checks: &[&str]) {
+    pub(crate) fn open(&mut self, id: u128, node: &str, behavior: Behavior, checks: &[&str]) {
         let node_checks = checks.iter().map(|&check| check.into()).collect();
         let session =
             Session { id: Uuid::from_u128(id), node: node.into(), behavior, node_checks, ..Session::default() };
         self.apply(Command::Session(SessionCommand::Create(Box::new(session))));
     }
 
-    fn close(&mut self, id: u128) {
+    pub(crate) fn close(&mut self, id: u128) {
         self.apply(Command::Session(SessionCommand::Destroy(Uuid::from_u128(id))));
     }
 
-    fn lock(&mut self, key: &str, value: &'static str, session: u128) {
+    pub(crate) fn lock(&mut self, key: &str, value: &'static str, session: u128) {
         let session = Uuid::from_u128(session);
         self.apply(Command::Kv(KvCommand::Acquire { key: key.to_owned(), value: value.into(), flags: 0, session }));
     }
 
-    fn set(&mut self, key: &str, value: &'static str, flags: u64) {
+    pub(crate) fn set(&mut self, key: &str, value: &'static str, flags: u64) {
         self.apply(Command::Kv(KvCommand::Set { key: key.to_owned(), value: value.into(), flags }));
     }
 
     /// Its value, its holder and its lock index.
-    fn key(&self, key: &str) -> Option<(&str, Option<u128>, u64)> {
+    pub(crate) fn key(&self, key: &str) -> Option<(&str, Option<u128>, u64)> {
         let entry = self.0.key(key)?.entry();
         Some((str::from_utf8(entry.value).expect("text"), entry.session.map(|id| id.as_u128()), entry.lock_index))
     }
 
-    fn instances(&self) -> Vec<String> {
+    pub(crate) fn instances(&self) -> Vec<String> {
         self.0.services().map(|instance| format!("{}/{}", instance.node, instance.id)).collect()
     }
 
@@ -79,7 +79,7 @@ impl Server {
     }
 }
 
-fn check(id: &str, status: Status) -> Check {
+pub(crate) fn check(id: &str, status: Status) -> Check {
     Check { id: id.into(), status, ..Check::default() }
 }
 

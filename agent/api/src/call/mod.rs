@@ -12,6 +12,7 @@ use crate::acl::{KeySource, Permissions};
 use bytes::Bytes;
 use filter::Filter;
 use lictor_catalog::model::{AuthMethod, NodeName, Secret};
+use lictor_catalog::store::Folder;
 use lictor_catalog::{Command, Index, Query, Scope, Store};
 use lictor_config::LogLevel;
 use lictor_local::Change;
@@ -377,14 +378,20 @@ pub enum Shown {
     WithId,
 }
 
-/// The dangerous variants of a restore.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// The variants of a restore. A client agent sends them to a server.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestoreOptions {
-    /// Also in the same cluster, it takes the backup's trust, nodes and sessions.
+    /// Also in the same cluster, it takes the backup's trust and nodes. It also accepts another cluster's backup.
     pub is_whole: bool,
     /// It goes on if the former data cannot be saved.
     pub allows_unsaved: bool,
     pub allows_other_datacenter: bool,
+    /// It may change the data in the top folder of a held lock.
+    pub allows_locked_folders: bool,
+    pub folder: Option<Folder>,
+    pub is_dry_run: bool,
+    /// The response counts the changes, where Consul's is empty.
+    pub has_summary: bool,
 }
 
 /// A stream that accompanies the call.
@@ -400,7 +407,7 @@ pub enum Source {
     Backup(Consistency, Secret),
     /// Restores the archive in the call's body, which is read as a stream, with this token. The reply follows when it is
     /// done.
-    Restore(Secret, RestoreOptions),
+    Restore(Secret, Box<RestoreOptions>),
     /// As [`Self::Backup`], of another datacenter.
     RemoteBackup(String, Consistency, Secret),
 }

@@ -1,10 +1,20 @@
-//! What an agent must know of its cluster before it restores a backup.
+//! A client agent leaves a restore to a server. One of 0.4.0 does the work itself, and needs the other requests for that.
 
 use super::request::Request;
+use crate::call::RestoreOptions;
 use lictor_catalog::model::{Secret, ServiceId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
+
+/// The body is a frame with a [`RestoreRequest`], and then the archive. The response is the client's [`Reply`](crate::call::Reply).
+pub const RESTORE: &str = "/restore";
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct RestoreRequest {
+    pub token: Secret,
+    pub options: RestoreOptions,
+}
 
 /// Asks what a restore with this token would change.
 #[derive(Debug, Serialize, Deserialize)]

@@ -20,7 +20,7 @@ use super::notices::Notices;
 use super::reads::Reads;
 use super::replay::ReplayCost;
 use super::sampler::Sampler;
-use crate::effect::{Answer, Effect, Job, Ticket};
+use crate::effect::{Answer, Effect, Job, ReplacedState, Ticket};
 use crate::unserved::Unserved;
 use crate::view::{Leader, OUTDATED_AFTER, SILENT_AFTER, Server, View};
 use admission::Admission;
@@ -547,7 +547,7 @@ impl Replica {
         let mut last_applied = None;
         for committed in ready.apply {
             last_applied = Some(committed.index());
-            self.apply(committed)?;
+            self.apply(committed, effects)?;
         }
         if let Some(last_applied) = last_applied {
             self.engine.applied(last_applied);
@@ -600,13 +600,16 @@ impl Replica {
         self.peers.values().find(|known| known.engine == Some(peer)).map(|known| known.rpc)
     }
 
-    fn apply(&mut self, committed: Committed) -> Result<(), DivergenceError> {
+    fn apply(&mut self, committed: Committed, effects: &mut Vec<Effect>) -> Result<(), DivergenceError> {
         self.needs_publish = true;
         match committed {
             Committed::Command { index, command } => {
                 let entry = Entry::decode(&command).map_err(|cause| DivergenceError::Unreadable { index, cause })?;
                 self.sampler.before_entry(entry.time_ms, &self.store);
+                let former = matches!(entry.command, Command::Restore(_)).then(|| self.store.clone());
                 let applied = self.store.apply(index, &entry);
+                effects
+                    .extend(former.and_then(|former| ReplacedState::of(former, &self.store)).map(Effect::SaveReplaced));
                 self.replay_cost.add(applied.work);
                 self.note_changed_nodes(&applied.touched);
                 self.store_replaced |= applied.touched.all;

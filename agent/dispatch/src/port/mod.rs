@@ -95,6 +95,8 @@ pub enum Endpoint {
     Replica,
     /// A backup that stays on this server.
     SaveBeforeRestore,
+    /// A backup that this server is to restore.
+    Restore,
 }
 
 /// A request with one response.
@@ -148,6 +150,7 @@ const ENDPOINTS: &[(&str, Endpoint)] = &[
     (rpc::CURRENT_PART, Endpoint::Unary(Unary::Part { current: true })),
     (rpc::SAVE, Endpoint::Save),
     (SaveBeforeRestoreRequest::PATH, Endpoint::SaveBeforeRestore),
+    (rpc::restore::RESTORE, Endpoint::Restore),
     (rpc::CALLS, Endpoint::Calls),
     (rpc::REPLICA, Endpoint::Replica),
     (rpc::ECHO, Endpoint::Unary(Unary::Echo)),
@@ -312,6 +315,7 @@ pub fn admit<H: Host>(host: &H, connection: &PeerConnection, path: &str) -> Resu
         | Endpoint::RemoteHello
         | Endpoint::RelaySave
         | Endpoint::SaveBeforeRestore
+        | Endpoint::Restore
         | Endpoint::Unary(_)
         | Endpoint::Calls
         | Endpoint::Subscribe

@@ -1,25 +1,23 @@
-//! Replaces the catalog by a backup, step by step through the log.
+//! Sends a restore through the log, step by step.
 
-use crate::forward::{self, confirmed_view, outcome_unknown};
-use crate::host::Host;
+use crate::authorize;
+use crate::forward::{self, CALL_TIMEOUT, confirmed_view, outcome_unknown};
+use crate::host::{Host, await_store};
 use crate::sync::{Submitter, submit, submit_for_client};
 use crate::wan::shared::FOREIGN_ID;
-use crate::{authorize, dispatch};
-use lictor_api::acl::digest;
-use lictor_api::call::{Call, Method, Params, Reply};
-use lictor_api::http::wire::enrolment::WireInvitation;
+use lictor_api::call::Reply;
 use lictor_api::http::{refusal, wan};
 use lictor_api::rpc::restore::RestoreTarget;
 use lictor_base::list::short_list;
 use lictor_catalog::acl::{Access, Resource};
+use lictor_catalog::command::EDITS_LEVEL;
 use lictor_catalog::enrolment::InvitationStatus;
 use lictor_catalog::model::Token;
-use lictor_catalog::{Authorizer as _, Command, Outcome, RestoreCommand, Store};
+use lictor_catalog::store::Edit;
+use lictor_catalog::{Authorizer as _, Command, Index, Outcome, RestoreCommand, Store};
 use lictor_core::archive::{Meta, Source};
 use lictor_core::unserved::Unserved;
 use lictor_gossip::Lineage;
-use serde::Deserialize;
-use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use uuid::Uuid;
@@ -30,50 +28,19 @@ const STEP: usize = 1 << 20;
 /// How long the response waits for the leader to create the configured tokens again. Other tokens never return.
 const TOKENS_TIMEOUT: Duration = Duration::from_secs(1);
 const TOKENS_POLL: Duration = Duration::from_millis(20);
+/// How long the leader may take for the edits that follow a commit.
+pub(super) const EDITS_TIMEOUT: Duration = Duration::from_mins(10);
 
-/// A token as the API lists it.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct TokenRow {
-    #[serde(rename = "AccessorID")]
-    accessor: Uuid,
-    #[serde(default, rename = "SecretID")]
-    secret: String,
-    #[serde(default)]
-    description: String,
-    #[serde(default)]
-    service_identities: Vec<IdentityRow>,
+/// A restore that is done.
+#[derive(Debug)]
+pub struct Restored {
+    pub id: u64,
+    /// What an operator should know about it.
+    pub warnings: Vec<String>,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct IdentityRow {
-    service_name: String,
-}
-
-impl TokenRow {
-    fn label(&self) -> String {
-        let services = self.service_identities.iter().map(|identity| &identity.service_name);
-        match services.chain([&self.description]).find(|name| !name.is_empty()) {
-            Some(name) => format!("{} ({name:.60})", self.accessor),
-            None => self.accessor.to_string(),
-        }
-    }
-}
-
-/// `None` if they cannot be read.
-async fn list_tokens<H: Host>(host: &H, token: &str) -> Option<Vec<TokenRow>> {
-    if host.resolver().enabled() { Box::pin(list(host, "/v1/acl/tokens", token)).await } else { None }
-}
-
-/// What an operator should know about a restore of `store`. Call it beforehand, with the `present` tokens.
-async fn warnings<H: Host>(
-    host: &H,
-    store: &Store,
-    origin: &Origin,
-    present: Option<&[TokenRow]>,
-    token: &str,
-) -> Vec<String> {
+/// What an operator should know about a whole restore of `store`, which has replaced the `former` one.
+fn warnings<H: Host>(host: &H, store: &Store, former: &Store, origin: &Origin) -> Vec<String> {
     let own = &host.facts().config.datacenter;
     let datacenter = origin.source.datacenter.as_ref().filter(|name| *name != own).map(|name| {
         format!(
@@ -81,76 +48,69 @@ async fn warnings<H: Host>(
             name.escape_default().to_string()
         )
     });
-    let mut warnings = Vec::from_iter(datacenter);
-    if host.resolver().enabled() {
-        warnings.extend(added_tokens(host, store, origin, present));
-        warnings.extend(added_invitations(host, store, token).await);
+    if !host.resolver().enabled() {
+        return Vec::from_iter(datacenter);
     }
-    warnings
+
+    let invitations = added_invitations(store, former, host.unix_ms());
+    let warnings =
+        [removed_tokens(host, store, former), datacenter, added_tokens(host, store, former, origin), invitations];
+    warnings.into_iter().flatten().collect()
 }
 
-/// `None` if the rows cannot be read.
-async fn list<H: Host, T: DeserializeOwned>(host: &H, path: &str, token: &str) -> Option<Vec<T>> {
-    let call = Call { token: token.to_owned(), ..Call::new(Method::Get, path, Params::default()) };
-    serde_json::from_slice(&dispatch::serve(host, &call).await.0.body).ok()
+fn valid_tokens(store: &Store, unix_ms: u64) -> impl Iterator<Item = &Token> {
+    let tokens = store.acl().tokens().map(AsRef::as_ref);
+    tokens.filter(move |token: &&Token| token.accessor != Token::ANONYMOUS && !token.has_expired(unix_ms))
 }
 
 /// Names the tokens that return to their cluster, or the management tokens that another cluster gets.
-fn added_tokens<H: Host>(host: &H, store: &Store, origin: &Origin, rows: Option<&[TokenRow]>) -> Option<String> {
-    let Some(rows) = rows else {
-        return Some("the former tokens could not be listed, so deleted ones may have returned".to_owned());
-    };
-
+fn added_tokens<H: Host>(host: &H, store: &Store, former: &Store, origin: &Origin) -> Option<String> {
     let config = &host.facts().config;
-    let present: BTreeSet<_> = rows.iter().map(|row| row.accessor).collect();
-    let saved =
-        store.acl().tokens().filter(|token| token.accessor != Token::ANONYMOUS && !token.has_expired(host.unix_ms()));
-    let (common, mut added): (Vec<_>, _) = saved.partition(|token| present.contains(&token.accessor));
+    let (common, mut added): (Vec<_>, _) =
+        valid_tokens(store, host.unix_ms()).partition(|token| former.acl().token(token.accessor).is_some());
 
     // Older backups and clusters lack identities, so a common token is evidence too, unless it is the primary's.
     let copies_tokens = wan::primary(config, store) != config.datacenter;
     let subject = if origin.is_own || common.iter().any(|token| token.local || !copies_tokens) {
         "tokens that were deleted since the snapshot have returned"
     } else {
-        // Rebuilt servers have created their configured tokens under other accessors.
-        let secrets: BTreeSet<_> = rows.iter().map(|row| digest(&row.secret)).collect();
         let manages = |token: &Token| {
             store.acl().rights(&token.grants, &config.datacenter, false).allows(Access::Write, Resource::Acl, "")
         };
-        added.retain(|token| !secrets.contains(&token.digest) && manages(token));
+        // Rebuilt servers have created their configured tokens under other accessors.
+        added.retain(|token| former.acl().token_by(&token.digest).is_none() && manages(token));
         "the snapshot has added management tokens (after a theft, restore it with -without-credentials)"
     };
     (!added.is_empty()).then(|| format!("{subject}: {}", short_list(added.iter().map(|token| &token.accessor))))
 }
 
 /// Names the `former` tokens that have ended. Their instances stay registered only until their agents restart.
-async fn removed_tokens<H: Host>(host: &H, store: &Store, mut former: Vec<TokenRow>, token: &str) -> Option<String> {
+fn removed_tokens<H: Host>(host: &H, store: &Store, former: &Store) -> Option<String> {
     // The leader has created the configured ones again, under other accessors.
-    let present = list_tokens(host, token).await.unwrap_or_default();
-    let secrets: BTreeSet<_> = present.iter().map(|row| digest(&row.secret)).collect();
-    former.retain(|row| {
-        let secret = digest(&row.secret);
-        store.acl().token_by(&secret).is_none() && !secrets.contains(&secret)
-    });
-    (!former.is_empty()).then(|| {
-        let tokens = short_list(former.iter().map(TokenRow::label));
+    let view = host.view();
+    let has_ended =
+        |token: &&Token| [store, &view.store].iter().all(|store| store.acl().token_by(&token.digest).is_none());
+    let ended = Vec::from_iter(valid_tokens(former, host.unix_ms()).filter(has_ended));
+    (!ended.is_empty()).then(|| {
+        let tokens = short_list(ended.into_iter().map(token_label));
         format!("tokens that the snapshot lacks have ended, so give their services and machines new ones: {tokens}")
     })
 }
 
-async fn added_invitations<H: Host>(host: &H, store: &Store, token: &str) -> Option<String> {
-    let saved =
-        store.enrolments().invitations().filter(|saved| saved.status(host.unix_ms()) == InvitationStatus::Valid);
-    let mut added: BTreeSet<_> = saved.map(|invitation| invitation.id()).collect();
-    if added.is_empty() {
-        return None;
+fn token_label(token: &Token) -> String {
+    let services = token.grants.services.iter().map(|identity| &identity.service);
+    match services.chain([&token.description]).find(|name| !name.is_empty()) {
+        Some(name) => format!("{} ({name:.60})", token.accessor),
+        None => token.accessor.to_string(),
     }
-    // If the present ones cannot be listed, all are named.
-    for present in list::<_, WireInvitation>(host, "/v1/acl/invitations", token).await.into_iter().flatten() {
-        if present.status == InvitationStatus::Valid.name() {
-            added.remove(&present.id);
-        }
-    }
+}
+
+fn added_invitations(store: &Store, former: &Store, unix_ms: u64) -> Option<String> {
+    let [saved, former] = [store, former].map(|store| {
+        let valid = store.enrolments().invitations().filter(|row| row.status(unix_ms) == InvitationStatus::Valid);
+        BTreeSet::from_iter(valid.map(|invitation| invitation.id()))
+    });
+    let added = &saved - &former;
     (!added.is_empty()).then(|| format!("the snapshot has added valid invitations: {}", short_list(added.iter())))
 }
 
@@ -179,7 +139,7 @@ impl Origin {
 
     /// Finds out whether the backup is the target's own.
     pub(super) fn compared_with(self, backup: &Store, target: &RestoreTarget) -> Self {
-        let is_listed = |id: &Uuid| target.clusters.iter().any(|cluster| Lineage::of(*cluster) == Lineage::of(*id));
+        let is_listed = |id: &Uuid| has_cluster(target, *id);
         // A rebuilt cluster may have the same servers, but has another CA.
         let has_same_ca = backup.authority().is_some_and(|root| target.trust_domain == Some(root.trust_domain));
         let is_own = match self.source.cluster {
@@ -188,6 +148,20 @@ impl Origin {
             None => self.servers.iter().any(|id| is_listed(id) || (has_same_ca && target.servers.contains(id))),
         };
         Self { is_own: is_own && self.consul_datacenter.is_none(), ..self }
+    }
+
+    /// Whether the target, which was founded at this time, is a place where such a backup is ordinarily restored. A rebuilt
+    /// cluster is younger than its backup.
+    pub(super) fn is_expected(&self, backup: &Store, target: &RestoreTarget, founded_ms: u64) -> bool {
+        // Backups of earlier releases have only the date of their last write.
+        let saved_ms = self.source.saved_ms.unwrap_or_else(|| backup.clock().saturating_add(backup.time_ms()));
+        let is_filtered = self.source.filtered_cluster.is_some_and(|cluster| has_cluster(target, cluster));
+        self.is_own || is_filtered || self.consul_datacenter.is_some() || saved_ms <= founded_ms
+    }
+
+    /// Whether a whole restore into this store keeps its sessions.
+    pub(super) const fn keeps_locks(&self, today: &Store) -> bool {
+        self.is_own && today.feature_level() >= EDITS_LEVEL
     }
 
     /// The name of the backup's datacenter, if that is not `own`.
@@ -210,12 +184,14 @@ impl Origin {
     }
 }
 
-/// Restores `store` whole with the permissions of `token`, and returns what an operator should know about it. The error is
-/// the response to the client.
-pub async fn restore<H: Host>(host: &H, store: &Store, origin: &Origin, token: &str) -> Result<Vec<String>, Reply> {
+fn has_cluster(target: &RestoreTarget, id: Uuid) -> bool {
+    target.clusters.iter().any(|cluster| Lineage::of(*cluster) == Lineage::of(id))
+}
+
+/// Restores `store` whole with the permissions of `token`. The error is the response to the client.
+pub async fn restore<H: Host>(host: &H, store: &Store, origin: &Origin, token: &str) -> Result<Restored, Reply> {
     let own = &host.facts().config.datacenter;
-    let former_tokens = list_tokens(host, token).await;
-    let warnings = Box::pin(warnings(host, store, origin, former_tokens.as_deref(), token)).await;
+    let former = host.view().store.clone();
 
     // A move from Consul may rename its datacenter.
     let is_foreign = origin.consul_datacenter.is_none() && origin.other_datacenter(store, own).is_some();
@@ -223,16 +199,14 @@ pub async fn restore<H: Host>(host: &H, store: &Store, origin: &Origin, token: &
     // Client agents of another datacenter cannot move to this one.
     let predecessors = if is_foreign { Vec::new() } else { origin.predecessors(host) };
     let last_step = |count| match predecessors.is_empty() {
+        _ if origin.keeps_locks(&former) => RestoreCommand::CommitKeepingLocks { id, count },
         true => RestoreCommand::Commit { id, count },
         false => RestoreCommand::CommitAsSuccessor { id, count, predecessors },
     };
     commit(host, id, store, token, last_step).await?;
 
-    if host.resolver().enabled() {
-        await_tokens(host, token).await;
-    }
-    let removed = removed_tokens(host, store, former_tokens.unwrap_or_default(), token).await;
-    Ok(removed.into_iter().chain(warnings).collect())
+    await_tokens(host, token).await;
+    Ok(Restored { id, warnings: warnings(host, store, &former, origin) })
 }
 
 /// Stages a backup, and commits it by the command for that number of steps.
@@ -244,8 +218,63 @@ pub(super) async fn commit<H: Host>(
     last_step: impl FnOnce(u64) -> RestoreCommand,
 ) -> Result<(), Reply> {
     let submitter = Submitter::Token(token);
-    let result = match stage(host, id, store, submitter).await {
-        Ok(count) => apply(host, last_step(count), submitter).await,
+    let staged = stage(host, id, store, submitter).await;
+    finish(host, id, staged.map(last_step), submitter).await
+}
+
+/// Divides edits into the steps that stage them. There is at least one.
+pub(super) fn steps(edits: Vec<Edit>) -> Vec<Vec<Edit>> {
+    let mut steps = Vec::new();
+    let mut step = Vec::new();
+    let mut bytes = 0;
+    for edit in edits {
+        if bytes >= STEP {
+            steps.push(std::mem::take(&mut step));
+            bytes = 0;
+        }
+        bytes += edit.size();
+        step.push(edit);
+    }
+    steps.push(step);
+    steps
+}
+
+/// Stages and commits the edits of the state with the highest index `base`, and waits until all are applied.
+pub(super) async fn commit_edits<H: Host>(
+    host: &H,
+    id: u64,
+    steps: Vec<Vec<Edit>>,
+    base: Index,
+    token: &str,
+) -> Result<(), Reply> {
+    let submitter = Submitter::Token(token);
+    let staged = async {
+        let count = steps.len() as u64;
+        for (number, edits) in (0..).zip(steps) {
+            apply(host, RestoreCommand::StageEdits { id, number, edits }, submitter).await?;
+        }
+        Ok(RestoreCommand::CommitEdits { id, count, base })
+    };
+    finish(host, id, staged.await, submitter).await?;
+
+    // A follower may not have applied the commit yet. Without a leader, the next one applies the remaining edits.
+    let is_finished = confirmed_view(host, host.now() + CALL_TIMEOUT).await.is_ok()
+        && await_store(host, EDITS_TIMEOUT, |store| store.has_finished_restore(id)).await;
+    if !is_finished {
+        tracing::warn!("a restore is committed, and a leader has yet to confirm that it is complete");
+    }
+    Ok(())
+}
+
+/// Applies the commit, unless staging has failed. A restore that fails is aborted.
+async fn finish<H: Host>(
+    host: &H,
+    id: u64,
+    commit: Result<RestoreCommand, Reply>,
+    submitter: Submitter<'_>,
+) -> Result<(), Reply> {
+    let result = match commit {
+        Ok(commit) => apply(host, commit, submitter).await,
         Err(reply) => Err(reply),
     };
     if result.is_err() {
@@ -291,7 +320,10 @@ fn applied<H: Host>(host: &H, result: Result<Option<Outcome>, Unserved>) -> Resu
 }
 
 /// Waits until the caller's token and the DNS token work again, so that a script can continue right after the restore.
-async fn await_tokens<H: Host>(host: &H, token: &str) {
+pub async fn await_tokens<H: Host>(host: &H, token: &str) {
+    if !host.resolver().enabled() {
+        return;
+    }
     let deadline = host.now() + TOKENS_TIMEOUT;
     host.resolver().invalidate(host.now());
     // A follower may not have applied the restore yet.

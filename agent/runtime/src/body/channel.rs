@@ -22,6 +22,8 @@ const CHUNK_SIZE: usize = 64 << 10;
 /// Maximum time without progress before a body is given up.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
+pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
 /// `None` marks the end. A queue that closes without it was cut off.
 pub(crate) type Chunk = io::Result<Option<Bytes>>;
 
@@ -144,7 +146,7 @@ fn truncated() -> Chunk {
 /// # Errors
 /// When the thread panicked.
 pub(crate) async fn read<T: Send + 'static>(
-    body: Incoming,
+    body: impl Body<Data = Bytes, Error: Into<BoxError> + Send> + Send + Unpin + 'static,
     max: u64,
     take: impl FnOnce(Reader) -> T + Send + 'static,
 ) -> io::Result<T> {
@@ -154,7 +156,7 @@ pub(crate) async fn read<T: Send + 'static>(
     result.await.map_err(io::Error::other)
 }
 
-async fn feed(mut body: Incoming, max: u64, sender: Sender<Chunk>) {
+async fn feed(mut body: impl Body<Data = Bytes, Error: Into<BoxError>> + Unpin, max: u64, sender: Sender<Chunk>) {
     let mut remaining = max;
     loop {
         let chunk = match tokio::time::timeout(IDLE_TIMEOUT, body.frame()).await {

@@ -123,6 +123,7 @@ impl EffectRunner {
                 // Freeing a large catalog takes long.
                 tokio::task::spawn_blocking(move || drop(store));
             }
+            Effect::SaveReplaced(replaced) => self.dispatcher.save_replaced(*replaced),
             // An alias of another node reads the catalog, which the prober cannot.
             Effect::Probe { run, probe: Probe::Alias { node, service, token } } => {
                 let dispatcher = Arc::clone(&self.dispatcher);

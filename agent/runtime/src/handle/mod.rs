@@ -58,6 +58,8 @@ pub struct Handle {
     pub(crate) stopping: watch::Sender<()>,
     /// Has a receiver for each write and each forwarded request that a stop waits for.
     pub(crate) in_flight: watch::Sender<()>,
+    /// Has a receiver for each save of a replaced state. Until that is done, only the log can bring that state back.
+    pub(crate) compaction_holds: watch::Sender<()>,
     /// Set by a leave if `rejoin_after_leave` is false. Locked while the peers are written, so that no write undoes that.
     pub(crate) has_forgotten_peers: Mutex<bool>,
     /// The file that the local writer still fails to write, and why.
@@ -98,6 +100,7 @@ impl Handle {
             applied: watch::Sender::new(0),
             stopping: watch::Sender::new(()),
             in_flight: watch::Sender::new(()),
+            compaction_holds: watch::Sender::new(()),
             has_forgotten_peers: Mutex::new(false),
             write_failure: ArcSwapOption::empty(),
             tickets: AtomicU64::new(1),

@@ -109,6 +109,12 @@ impl<'a> Directory<'a> {
         Ok(self.path(after_newest.max(now_ms.saturating_mul(NANOS_PER_MS)), ""))
     }
 
+    /// The path for the snapshot of this time and index, which is the same whenever it is saved.
+    pub(crate) fn fixed_path(&self, unix_ms: u64, index: u64) -> Result<PathBuf, DirectoryError> {
+        os::create_private_dir_all(self.0).map_err(failed("create", self.0))?;
+        Ok(self.path(unix_ms.saturating_mul(NANOS_PER_MS).saturating_add(index % NANOS_PER_MS), ""))
+    }
+
     /// Tests whether a file can be written.
     pub fn probe(&self, now_ms: u64) -> Result<(), DirectoryError> {
         let written = TemporaryFile::write(unverified_path(&self.next_path(now_ms)?), &vec![0; PROBE_BYTES]);
@@ -181,7 +187,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let directory = Directory::new(root.path());
         for (now_ms, cluster) in (1..).zip([1, 1, 1, 2, 2, 2]) {
-            let source = archive::Source { datacenter: None, cluster: Some(uuid::Uuid::from_bytes([cluster; 16])) };
+            let source = archive::Source { cluster: Some(uuid::Uuid::from_bytes([cluster; 16])), ..Default::default() };
             let file = fs::File::create(directory.next_path(now_ms).unwrap()).unwrap();
             archive::write(&lictor_core::view::View::default(), source, file).unwrap();
             directory.retain_of_newest_cluster(2).unwrap();

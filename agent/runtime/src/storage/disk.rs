@@ -13,11 +13,13 @@ use lictor_consensus::store::{States, Storage, WriteError};
 use lictor_core::effect::Job;
 use lictor_core::event::Event;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
 /// Time between two attempts to write to a full disk.
 const FULL_DISK_BACKOFF: Duration = Duration::from_secs(1);
+/// Time between two looks at a compaction that is held.
+const HOLD_POLL: Duration = Duration::from_millis(100);
 /// Maximum number of further batches in one transaction.
 const BATCHES_MAX: usize = 256;
 
@@ -57,15 +59,22 @@ impl Disk {
     fn run(mut self, jobs: &Receiver<Job>) -> Result<(), WriteError> {
         let mut has_maintenance = true;
         loop {
-            let first =
-                if has_maintenance { jobs.try_recv() } else { jobs.recv().map_err(|_gone| TryRecvError::Disconnected) };
+            let first = match (has_maintenance, self.is_compaction_held()) {
+                (true, false) => jobs.recv_timeout(Duration::ZERO),
+                (true, true) => jobs.recv_timeout(HOLD_POLL),
+                (false, _) => jobs.recv().map_err(RecvTimeoutError::from),
+            };
             match first {
                 Ok(first) => self.write_batch(first, jobs)?,
-                Err(TryRecvError::Empty) => {}
-                Err(TryRecvError::Disconnected) => return Ok(()),
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => return Ok(()),
             }
-            has_maintenance = self.maintain()?;
+            has_maintenance = self.is_compaction_held() || self.maintain()?;
         }
+    }
+
+    fn is_compaction_held(&self) -> bool {
+        !self.handle.compaction_holds.is_closed()
     }
 
     /// Does one step of preallocation and compaction, which no write waits for. When the disk is full it stops until

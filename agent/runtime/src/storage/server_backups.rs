@@ -8,9 +8,12 @@ use super::backups::{BackupFile, Directory, DirectoryError, unverified_path};
 use crate::os::fs::DiskSpace;
 use lictor_base::cause::cause;
 use lictor_base::os::{self, TemporaryFile};
+use lictor_base::sync::lock;
+use lictor_catalog::Index;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use uuid::Uuid;
 
 const DIRECTORY: &str = "backups";
@@ -65,7 +68,8 @@ impl ServerBackups {
     ) -> Result<(), SaveError> {
         // A lower `backups.retain` makes room.
         self.retain(retention, now_ms)?;
-        self.save(&self.dir, SCHEDULED_RESERVE, now_ms, write).map(drop)
+        let path = Directory::new(&self.dir).next_path(now_ms)?;
+        self.save(&self.dir, &path, SCHEDULED_RESERVE, now_ms, write)
     }
 
     /// Returns the file's path.
@@ -74,9 +78,37 @@ impl ServerBackups {
         now_ms: u64,
         write: impl Fn(&mut dyn Write) -> io::Result<()>,
     ) -> Result<PathBuf, SaveError> {
+        self.save_former(now_ms, |directory| directory.next_path(now_ms), write)
+    }
+
+    /// As [`Self::save_before_restore`], for the state at this index, which a restore has replaced at this time. A replay of
+    /// the log finds the file, and saves none.
+    pub(crate) fn save_replaced(
+        &self,
+        unix_ms: u64,
+        index: Index,
+        write: impl Fn(&mut dyn Write) -> io::Result<()>,
+    ) -> Result<PathBuf, SaveError> {
+        self.save_former(unix_ms, |directory| directory.fixed_path(unix_ms, index.0), write)
+    }
+
+    fn save_former(
+        &self,
+        now_ms: u64,
+        path: impl FnOnce(&Directory<'_>) -> Result<PathBuf, DirectoryError>,
+        write: impl Fn(&mut dyn Write) -> io::Result<()>,
+    ) -> Result<PathBuf, SaveError> {
+        // A save removes the partial files of earlier ones.
+        static SAVING: Mutex<()> = Mutex::new(());
+        let _saving = lock(&SAVING);
+
         let dir = self.dir.join(BEFORE_RESTORE);
-        let path = self.save(&dir, RESTORE_RESERVE, now_ms, write)?;
-        Directory::new(&dir).retain(RESTORES_RETAINED)?;
+        let directory = Directory::new(&dir);
+        let path = path(&directory)?;
+        if !path.exists() {
+            self.save(&dir, &path, RESTORE_RESERVE, now_ms, write)?;
+            directory.retain(RESTORES_RETAINED)?;
+        }
         Ok(path)
     }
 
@@ -100,21 +132,20 @@ impl ServerBackups {
     fn save(
         &self,
         dir: &Path,
+        path: &Path,
         reserve: Reserve,
         now_ms: u64,
         write: impl Fn(&mut dyn Write) -> io::Result<()>,
-    ) -> Result<PathBuf, SaveError> {
-        let directory = Directory::new(dir);
-        directory.remove_partial(u64::MAX)?;
-        let path = directory.next_path(now_ms)?;
+    ) -> Result<(), SaveError> {
+        Directory::new(dir).remove_partial(u64::MAX)?;
 
         let write_file = || {
             reserve.check(dir, 0)?;
-            let (partial, file) = TemporaryFile::create(unverified_path(&path))?;
+            let (partial, file) = TemporaryFile::create(unverified_path(path))?;
             let mut writer = BufWriter::with_capacity(PIECE_BYTES, BackupWriter { file, dir, reserve });
             write(&mut writer)?;
             drop(writer.into_inner()?);
-            partial.rename(&path)?;
+            partial.rename(path)?;
             os::sync_directory_if_readable(dir)
         };
 
@@ -126,8 +157,7 @@ impl ServerBackups {
                 Err(error)
             }
         });
-        result.map_err(|source| SaveError::Write { dir: dir.to_owned(), source })?;
-        Ok(path)
+        result.map_err(|source| SaveError::Write { dir: dir.to_owned(), source })
     }
 
     /// Removes the oldest daily backups if the whole new one then fits. Returns whether it does.

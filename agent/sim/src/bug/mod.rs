@@ -12,7 +12,7 @@ pub(super) use engine::engine;
 pub(super) use storage::storage;
 
 use bytes::Bytes;
-use lictor_api::call::{AgentAction, RestoreOptions};
+use lictor_api::call::AgentAction;
 use lictor_api::rpc::transport::{RpcError, RpcResponse};
 use lictor_catalog::model::NodeName;
 use lictor_catalog::{Command, Deregister, Outcome, Refusal};
@@ -74,10 +74,12 @@ pub enum Bug {
     ConditionsNotAnnounced,
     /// The restore of a cluster's own backup also rewinds its tokens and sessions, as Consul's does.
     RewindingRestore,
+    /// A restore replaces a later state than the one that it has saved.
+    RestoreOutrunsSave,
 }
 
 impl Bug {
-    const ALL: [Self; 20] = [
+    const ALL: [Self; 21] = [
         Self::VoteNotPersisted,
         Self::AckBeforeSync,
         Self::StaleReadIndex,
@@ -98,6 +100,7 @@ impl Bug {
         Self::UnknownTakenForRefused,
         Self::ConditionsNotAnnounced,
         Self::RewindingRestore,
+        Self::RestoreOutrunsSave,
     ];
 
     pub fn all() -> impl Iterator<Item = Self> {
@@ -127,6 +130,7 @@ impl Bug {
             Self::UnknownTakenForRefused => "unknown-taken-for-refused",
             Self::ConditionsNotAnnounced => "conditions-not-announced",
             Self::RewindingRestore => "rewinding-restore",
+            Self::RestoreOutrunsSave => "restore-outruns-save",
         }
     }
 
@@ -208,9 +212,4 @@ pub(super) fn answered(bug: Option<Bug>, answer: Result<RpcResponse, RpcError>) 
         (Some(Bug::LostTakenForUnsent), Err(RpcError::Lost)) => Err(RpcError::NotSent),
         (_, answer) => answer,
     }
-}
-
-/// The options of a restore for which the operator has given none.
-pub(super) fn restore_options(bug: Option<Bug>) -> RestoreOptions {
-    RestoreOptions { is_whole: bug == Some(Bug::RewindingRestore), ..RestoreOptions::default() }
 }

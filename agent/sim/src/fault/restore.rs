@@ -1,15 +1,22 @@
 //! An operator restores a backup.
 
 use crate::production::Token;
-use crate::{Simulation, World, bug, tls};
+use crate::{Bug, Simulation, World, tls};
 use lictor_api::acl::digest;
+use lictor_api::call::RestoreOptions;
+use lictor_base::sync::lock;
 use lictor_catalog::model::AclPolicy;
 use lictor_catalog::{AclCommand, AclRow, Command, Entry, Index, Store};
 use lictor_core::archive::{Meta, Source};
+use lictor_dispatch::host::Clock as _;
 use lictor_dispatch::port::restore;
-use lictor_dispatch::port::restore_plan::RestorePlan;
+use lictor_dispatch::port::restore_plan::{RestoreBase, RestorePlan};
 use std::sync::Arc;
+use std::time::Duration;
 use uuid::Uuid;
+
+/// How long a server takes to save the former data. Clients write meanwhile.
+const SAVE_TIME: Duration = Duration::from_millis(500);
 
 /// Restores the data of an earlier state of this cluster, all of such a state, or a backup of another cluster.
 pub(super) fn restore(sim: &mut Simulation) -> bool {
@@ -19,8 +26,7 @@ pub(super) fn restore(sim: &mut Simulation) -> bool {
     let Some((_, earlier)) = sim.world.discovery.states.values().nth(position) else { return false };
     let mut backup = earlier.without_staging();
     if sim.seed % 7 == 6 {
-        let node = sim.random_running(false).unwrap_or(node);
-        sim.note(format!("agent {node} restores the data at index {}", backup.index()));
+        sim.note(format!("server {node} restores the data at index {}", backup.index()));
         sim.world.restore_data(node, backup);
         return true;
     }
@@ -39,18 +45,29 @@ pub(super) fn restore(sim: &mut Simulation) -> bool {
 }
 
 impl World {
-    /// An operator restores a backup of this cluster, without any option.
+    /// An operator has a server restore a backup of this cluster, without any option.
     pub fn restore_data(&mut self, node: usize, backup: Store) {
         self.discovery.restores_only_data = true;
-        let cluster = self.nodes.iter().find_map(|node| node.process.as_ref()?.hello.cluster);
-        let origin = restore::Origin::new(Source { datacenter: None, cluster }, &Meta::default());
-        let options = bug::restore_options(self.nodes[node].bug);
-        let token = Token::Management.secret();
-        if cluster.is_some() {
-            self.spawn_own(node, async move |host| {
-                RestorePlan::new(&*host, &backup, origin, options, &token).await?.run(&*host, &token).await
-            });
-        }
+        let Some(cluster) = self.nodes.iter().find_map(|node| node.process.as_ref()?.hello.cluster) else { return };
+        let bug = self.nodes[node].bug;
+        let rewinds = bug == Some(Bug::RewindingRestore);
+        let origin = restore::Origin::new(
+            Source { cluster: (!rewinds).then_some(cluster), ..Source::default() },
+            &Meta::default(),
+        );
+        let options = RestoreOptions { is_whole: rewinds, allows_locked_folders: true, ..RestoreOptions::default() };
+        let files = Arc::clone(&self.discovery.former_data);
+
+        self.spawn_own(node, async move |host| {
+            let token = Token::Management.secret();
+            let mut base = RestoreBase::read(&*host, &token).await?;
+            lock(&files).push(base.view.store.clone());
+            host.sleep(SAVE_TIME).await;
+            if bug == Some(Bug::RestoreOutrunsSave) {
+                base = RestoreBase::read(&*host, &token).await?;
+            }
+            RestorePlan::new(&base, backup, origin, &options)?.run(&*host, &token).await
+        });
     }
 }
 

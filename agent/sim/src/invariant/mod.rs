@@ -8,7 +8,7 @@
 //! - Reads and locks: `linearizable`, `stale`, `indexes`, `waiters`, `watchers`, `locks`, `holders` and `reboots`.
 //! - Discovery: `checks`, `answers`, `targets`, `deploys`, `registered`, `withdrawn`, `heartbeats` and `honesty`.
 //! - Tokens and background tasks: `revoked` and `background`.
-//! - Restores: `restored_credentials` and `restored_locks`, both in `restores`.
+//! - Restores: `restored_credentials`, `restored_locks` and `restored_writes`, all in `restores`.
 //! - Failures and recovery: `endings`, `progress`, `failover`, `membership`, `catalog` and `critical`.
 
 mod acknowledged;
@@ -74,6 +74,7 @@ pub static INVARIANTS: &[Invariant] = &[
     Invariant { name: "revoked", check: revoked::check },
     Invariant { name: "restored_credentials", check: restores::check_credentials },
     Invariant { name: "restored_locks", check: restores::check_locks },
+    Invariant { name: "restored_writes", check: restores::check_writes },
     Invariant { name: "deploys", check: deploys::check },
     Invariant { name: "registered", check: registered::check },
     Invariant { name: "withdrawn", check: withdrawn::check },

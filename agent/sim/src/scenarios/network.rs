@@ -297,13 +297,13 @@ impl Network {
         let mut meta = Meta::default();
         let server = |node: &usize| archive::Server { id: self.world.nodes[*node].id, ..Default::default() };
         meta.configuration.servers = servers.iter().map(server).collect();
-        restore::Origin::new(Source { datacenter: None, cluster }, &meta)
+        restore::Origin::new(Source { cluster, ..Source::default() }, &meta)
     }
 
     fn restore(&mut self, server: usize, backup: Store, origin: restore::Origin) {
         let task = async move |host: Arc<_>| restore::restore(&*host, &backup, &origin, "").await;
         let result = self.world.result(server, 60 * SECOND, task);
-        assert!(matches!(&result, Some(Ok(warnings)) if warnings.is_empty()), "{}: {result:?}", self.context);
+        assert!(matches!(&result, Some(Ok(restored)) if restored.warnings.is_empty()), "{}: {result:?}", self.context);
     }
 
     /// Staging keeps its own rows, by which the invariants tell the clusters apart.

@@ -250,7 +250,7 @@ fn a_new_cluster_is_followed_only_after_the_restore() {
             expect(&mut world, &AGENTS, None, 0);
             assert!(world.production || conditions(&world, AGENT).contains(&ConditionKind::JoinRefused));
 
-            let origin = restore::Origin::new(Source { datacenter: None, cluster }, &meta);
+            let origin = restore::Origin::new(Source { cluster, ..Source::default() }, &meta);
             let token = Token::Management.secret();
             assert!(
                 world.finish(0, async move |host| restore::restore(&*host, &backup, &origin, &token).await.is_ok())

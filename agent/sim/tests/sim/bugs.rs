@@ -51,6 +51,7 @@ fn case(bug: Bug) -> (Situation, u64, &'static str) {
         Bug::UnknownTakenForRefused => (provoke::deregistered_while_the_disk_stalls, 3, "withdrawn"),
         Bug::ConditionsNotAnnounced => (provoke::held_fault, 1, "honesty"),
         Bug::RewindingRestore => (provoke::restore_after_a_revocation, 1, "restored_credentials"),
+        Bug::RestoreOutrunsSave => (provoke::write_during_a_restore, 1, "restored_writes"),
     }
 }
 
@@ -221,6 +222,11 @@ fn a_restore_that_rewinds_tokens_and_locks() {
     caught(Bug::RewindingRestore);
     let Outcome { violations, .. } = outcome(provoke::restore_after_a_revocation, 1, Some(Bug::RewindingRestore));
     assert!(violations.iter().any(|(name, _)| *name == "restored_locks"), "{violations:?}");
+}
+
+#[test]
+fn a_restore_that_replaces_more_than_it_has_saved() {
+    caught(Bug::RestoreOutrunsSave);
 }
 
 /// An older copy loses writes with or without the bug, so the other invariants do not apply.

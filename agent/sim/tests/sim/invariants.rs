@@ -42,6 +42,7 @@ hold! {
     revoked
     restored_credentials
     restored_locks
+    restored_writes
     deploys
     registered
     withdrawn

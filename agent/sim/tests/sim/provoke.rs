@@ -482,7 +482,7 @@ pub(crate) fn wanted_lock(seed: u64, bug: Option<Bug>) -> ScenarioResult {
     scenario.finish()
 }
 
-/// A token is deleted and a lock passes on. Then a client agent restores an earlier backup.
+/// A token is deleted and a lock passes on. Then a server restores an earlier backup.
 pub(crate) fn restore_after_a_revocation(seed: u64, bug: Option<Bug>) -> ScenarioResult {
     let mut world = World::production(setup(seed, 3, 1, bug));
     world.run(5 * SECOND);
@@ -505,9 +505,29 @@ pub(crate) fn restore_after_a_revocation(seed: u64, bug: Option<Bug>) -> Scenari
     );
     request(&mut world, Method::Put, &format!("/v1/kv/lock-0?release={first}"), "free");
     request(&mut world, Method::Put, &format!("/v1/kv/lock-0?acquire={second}"), "second");
-    world.restore_data(3, backup);
+    request(&mut world, Method::Put, "/v1/kv/later", "1");
+    world.restore_data(1, backup);
     world.run(5 * SECOND);
-    assert!(world.process(0).is_some_and(|server| server.view.store.last_restore().is_some()));
+    assert!(world.process(0).is_some_and(|server| server.view.store.key("later").is_none()));
+    ScenarioResult { sim: Simulation::over(seed, world, Vec::new(), RECOVERY_TIME), violated: None }
+}
+
+/// A client writes while a server saves the former data for a restore.
+pub(crate) fn write_during_a_restore(seed: u64, bug: Option<Bug>) -> ScenarioResult {
+    let mut world = World::production(setup(seed, 3, 1, bug));
+    world.run(5 * SECOND);
+    let backup = world.process(0).expect("a server").view.store.without_staging();
+    let write = |world: &mut World, key: &str| {
+        let reply = world.answer(3, Method::Put, &format!("/v1/kv/{key}"), "1", 10 * SECOND);
+        assert_eq!(reply.expect("a response").status, 200);
+    };
+
+    write(&mut world, "before");
+    world.restore_data(1, backup);
+    world.run(SECOND / 10);
+    write(&mut world, "during");
+    world.run(5 * SECOND);
+    assert!(world.process(0).is_some_and(|server| server.view.store.key("before").is_none()));
     ScenarioResult { sim: Simulation::over(seed, world, Vec::new(), RECOVERY_TIME), violated: None }
 }
 

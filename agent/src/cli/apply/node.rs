@@ -3,13 +3,13 @@
 use super::document::{InvalidDocument, check_fields};
 use super::object::{is_empty, trim};
 use crate::cli::services::external::{self, EXTERNAL};
-use crate::sync::EXTERNAL_SOURCE_KEY;
 use lictor_api::http::registration::{self, Bad};
 use lictor_api::http::wire::{WireCheck, WireService};
 use lictor_base::json::{Object, same};
 use lictor_base::time::format_duration;
 use lictor_catalog::health::PING_CHECK;
 use lictor_catalog::mesh::Proxy;
+use lictor_catalog::model::EXTERNAL_SOURCE_KEY;
 use lictor_catalog::model::{SERF_HEALTH, Weights, folded};
 use lictor_catalog::shared_node::is_shared_node;
 use lictor_catalog::{Check, Node, Register, Service};

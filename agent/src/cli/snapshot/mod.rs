@@ -2,45 +2,25 @@
 
 pub(super) mod agent;
 pub(super) mod list;
+pub(super) mod restore;
 
 use super::client;
 use super::format::{self, Format};
 use super::progress::Progress;
 use super::verb::{CommandError, Environment, Output};
 use crate::backup::download;
-use crate::cli::args::{is_on, text};
+use crate::cli::args::text;
 use clap::{Arg, ArgMatches, Command};
 use lictor_api::http::wire::rfc3339;
 use lictor_base::cause::cause;
-use lictor_client::Request;
 use lictor_client::rows::AgentSelf;
 use lictor_config::flags::switch;
 use lictor_core::archive;
-use lictor_core::view::View;
-use lictor_migrate::report::Report;
 use lictor_migrate::snapshot::{self, Snapshot, Target};
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{BufReader, Cursor, Read};
+use std::io::BufReader;
 use std::path::{Path, PathBuf};
-
-const RESTORED_WITHOUT_CREDENTIALS: &str = "\
-Restored snapshot without its credentials
-==> Only the tokens in the servers' configuration work. Invite all machines, and create the other tokens again
-==> Replace the secrets that are stored in keys and config entries
-";
-const TOKEN_LOST: &str = "Warning: the servers refuse your token now. Use that of acl.tokens.initial_management. If the leader has \
-                          none, set it on all servers, and restart them one at a time\n";
-
-/// Each is a flag, and a parameter of the route.
-const RESTORE_OPTIONS: [(&str, &str); 3] = [
-    (
-        "whole",
-        "Also in the same cluster, restore the snapshot's credentials, CA, nodes, instances and sessions, even revoked and ended ones",
-    ),
-    ("without-saving", "Restore even if a server cannot save the current data first"),
-    ("other-datacenter", "Restore even a snapshot of another datacenter"),
-];
 
 fn file_argument() -> Arg {
     Arg::new("file").value_name("FILE").help("The snapshot")
@@ -147,80 +127,6 @@ pub(crate) fn save(matches: &ArgMatches, environment: &Environment) -> Result<Ou
     })?;
     let stderr = if saved.may_be_outdated { format!("Warning: {}\n", download::OUTDATED) } else { String::new() };
     Ok(Output { stderr, ..Output::line(format_args!("Saved and verified snapshot to index {}", saved.index)) })
-}
-
-pub(crate) fn restore_arguments(command: Command) -> Command {
-    client::server_options(
-        command
-            .after_help(
-                "Accepts snapshots of lictor and of Consul. All writes made after the snapshot are lost, so a server \
-                 first saves the current data. A cluster's own snapshot brings back only data: today's tokens, CA, \
-                 agents, sessions and locks stay. A damaged file is refused, and an interrupted restore changes nothing.",
-            )
-            .arg(switch(
-                "without-credentials",
-                "Leave out all tokens, auth methods, invitations, sessions and the built-in CA, as after a theft. The servers need acl.tokens.initial_management",
-            ))
-            .args(RESTORE_OPTIONS.map(|(name, help)| switch(name, help)))
-            .arg(file_argument()),
-    )
-}
-
-pub(crate) fn restore(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
-    let path = file(matches)?;
-    let (file, size) = regular(&path)?;
-    let client = environment.client(matches)?;
-    if !is_on(matches, "without-credentials") {
-        return upload(&client, matches, Box::new(file), size);
-    }
-    // Filtered here, so that the credentials never reach a server.
-    let backup = read(file, &path)?;
-    let archive = without_credentials(&backup).map_err(failed("filtering", &path))?;
-    let size = archive.len() as u64;
-    let mut restored = upload(&client, matches, Box::new(Cursor::new(archive)), size)?;
-    if client.send_ok(Request::get("/v1/acl/token/self")).is_err_and(|error| error.is_denied()) {
-        restored.stderr += TOKEN_LOST;
-    }
-    let report = backup.report.unwrap_or_default();
-    Ok(Output { stderr: restored.stderr, ..Output::text(format!("{RESTORED_WITHOUT_CREDENTIALS}{report}")) })
-}
-
-/// The archive names neither the cluster nor its servers, so their agents do not follow the new one.
-fn without_credentials(backup: &Snapshot) -> std::io::Result<Vec<u8>> {
-    let store = backup.store.without_credentials();
-    let view = View { applied: store.index(), store, ..View::default() };
-    let mut archive = Vec::new();
-    archive::write(&view, archive::Source { cluster: None, ..backup.source.clone() }, &mut archive)?;
-    Ok(archive)
-}
-
-fn upload(
-    client: &client::Client,
-    matches: &ArgMatches,
-    file: Box<dyn Read + Send + Sync>,
-    size: u64,
-) -> Result<Output, CommandError> {
-    let options = RESTORE_OPTIONS.into_iter().filter(|(name, _)| is_on(matches, name));
-    let request = Request::put("/v1/snapshot").queries(options.map(|(name, _)| (name, String::new())));
-    let progress = Progress::of("restoring", size);
-    let restored = client.send_file(request, file, size, progress.clone());
-    progress.finish();
-    let (headers, response) = restored.map_err(CommandError::context("Error restoring snapshot"))?;
-
-    // There is a report only for a snapshot of Consul.
-    let report: Report = serde_json::from_slice(&response).unwrap_or_default();
-    let header = |name: &str| headers.get(name).map(|text| String::from_utf8_lossy(text.as_bytes()));
-    let mut stderr = String::new();
-    if let Some(file) = header("x-lictor-former-data") {
-        let flag = if header("x-lictor-restored").as_deref() == Some("data") { "" } else { " -whole" };
-        let name = file.rsplit('/').next().unwrap_or_default();
-        stderr += &format!("==> The former data is saved as {file}\n");
-        stderr += &format!(
-            "==> To undo the restore, fetch that file, and run this at a server: lictor snapshot restore{flag} {name}\n"
-        );
-    }
-    stderr.extend(header("x-lictor-warning").map(|warning| format!("Warning: {warning}\n")));
-    Ok(Output { stderr, ..Output::text(format!("Restored snapshot\n{report}")) })
 }
 
 pub(crate) fn inspect_arguments(command: Command) -> Command {

@@ -6,7 +6,8 @@ use super::labels::{INSTANCES_MAX, LabelError, Labels, PortLabels, SIZE_MAX, ign
 use super::objects::{Inspection, signal_number};
 use super::ports::{self, Listener, Location, Port};
 use super::tag_labels::TagLabels;
-use crate::sync::{EXTERNAL_SOURCE_KEY, SERVICE_NAME_FORM, service_name, tags};
+use crate::sync::{SERVICE_NAME_FORM, service_name, tags};
+use lictor_catalog::model::EXTERNAL_SOURCE_KEY;
 use lictor_local::meta::validate_meta;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

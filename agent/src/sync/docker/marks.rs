@@ -8,7 +8,7 @@ use super::checks::container_check_id;
 use super::instances::{CONTAINER_KEY, EXTERNAL_SOURCE, SOURCE_KEY, is_instance_id};
 use super::inventory::Inventory;
 use super::objects::is_container_id;
-use crate::sync::EXTERNAL_SOURCE_KEY;
+use lictor_catalog::model::EXTERNAL_SOURCE_KEY;
 use lictor_catalog::model::{CheckId, folded};
 use lictor_client::rows::{Check, Service};
 use serde::{Deserialize, Serialize};

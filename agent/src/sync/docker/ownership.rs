@@ -6,7 +6,7 @@ use super::instances::{Container, Instance, SOURCE_KEY};
 use super::inventory::{Inventory, Presence};
 use super::marks::{AgentState, MarkedService, Origin};
 use super::ports::Listener;
-use crate::sync::EXTERNAL_SOURCE_KEY;
+use lictor_catalog::model::EXTERNAL_SOURCE_KEY;
 use lictor_catalog::model::folded;
 use lictor_client::rows::Service;
 use std::collections::{BTreeMap, BTreeSet};

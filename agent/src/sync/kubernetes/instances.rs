@@ -11,7 +11,7 @@ use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(super) const SOURCE: (&str, &str) = (crate::sync::EXTERNAL_SOURCE_KEY, "kubernetes");
+pub(super) const SOURCE: (&str, &str) = (lictor_catalog::model::EXTERNAL_SOURCE_KEY, "kubernetes");
 const NAMESPACE: &str = "external-k8s-ns";
 const SERVICE: &str = "external-k8s-service";
 

@@ -131,7 +131,8 @@ async fn datacenters_that_were_joined_by_hand_find_each_other_after_a_restart() 
     {
         let (code, out, err) = lictor(Some(server), &["snapshot", "restore", "-other-datacenter", &file]);
         let (former, warnings) = err.split_once(".snap\n").unwrap();
-        let (undo, warnings) = warnings.split_once('\n').unwrap();
+        let (undo, rest) = warnings.split_once('\n').unwrap();
+        let warnings = rest.find("Warning").map_or("", |start| &rest[start..]);
         assert_eq!(undo.contains("-whole"), !warning.is_empty(), "{undo}");
         assert_eq!((code, out.as_str(), warnings), (0, "Restored snapshot\n", warning));
         assert!(former.contains("before-restore"), "{former}");
@@ -311,7 +312,7 @@ async fn a_primary_that_is_rebuilt_from_an_old_backup_is_copied_and_returned_tok
 
     assert_eq!(revoke().await, 200);
     let (_, _, warning) = snapshot(&primary, "restore");
-    assert!(warning.contains("were kept as they are") && warning.ends_with("tokens\n"), "{warning}");
+    assert!(warning.contains("are kept as they are") && warning.ends_with("tokens\n"), "{warning}");
     let (_, _, warning) = lictor(Some(&primary), &["snapshot", "restore", "-whole", "-token", ROOT, &file]);
     assert!(warning.ends_with(&format!("have returned: {accessor}\n")), "{warning}");
 }
@@ -339,7 +340,7 @@ async fn a_rebuilt_secondary_reports_only_the_tokens_that_it_has_deleted() {
     assert_eq!(send_request(&cluster, &secondary, ROOT, "DELETE", &path, &Value::Null).await.0, 200);
     await_response(&cluster, &secondary, ROOT, "/v1/agent/members", 200, "predecessors").await;
     let (_, _, warning) = snapshot(&secondary, "restore");
-    assert!(warning.contains("were kept as they are") && warning.ends_with("tokens\n"), "{warning}");
+    assert!(warning.contains("are kept as they are") && warning.ends_with("tokens\n"), "{warning}");
     let (_, _, warning) = lictor(Some(&secondary), &["snapshot", "restore", "-whole", "-token", ROOT, &file]);
     assert!(warning.ends_with(&format!("have returned: {accessor}\n")), "{warning}");
 }

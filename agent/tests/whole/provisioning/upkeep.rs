@@ -209,7 +209,7 @@ async fn a_restore_without_credentials_admits_no_thief() {
     let old_roots: Value = serde_json::from_str(&get(&old, "/v1/connect/ca/roots").await).unwrap();
     assert!(!get(&new, "/v1/connect/ca/roots").await.contains(old_roots["ActiveRootID"].as_str().unwrap()));
 
-    let warning = manage(&new, &["snapshot", "restore", &backup]);
+    let warning = manage(&new, &["snapshot", "restore", "-whole", &backup]);
     assert!(warning.contains("added management tokens") && warning.contains("added valid invitations"), "{warning}");
 }
 

@@ -2,7 +2,7 @@
 
 use crate::provisioning::secure_ops::succeed;
 use crate::provisioning::upkeep::manage;
-use crate::support::cluster::{Agent, Cluster, lictor, until, write};
+use crate::support::cluster::{Agent, Cluster, LICTOR, lictor, until, write};
 use crate::support::production::Secure;
 use serde_json::{Value, json};
 use std::{fs, slice};
@@ -52,7 +52,7 @@ async fn a_restore_brings_back_data_and_nothing_else() {
         let (code, _, report) =
             lictor(Some(&client), &["snapshot", "restore", &whole, "-token", &secure.root, &backup]);
         assert_eq!(code, 0, "{report}");
-        assert_eq!(report.contains("were kept as they are"), !is_whole, "{report}");
+        assert_eq!(report.contains("are kept as they are"), !is_whole, "{report}");
         assert_eq!(report.contains("snapshot restore -whole lictor-"), is_whole, "{report}");
 
         assert_eq!(manage(&secure, &["kv", "get", "precious"]), "1\n");
@@ -61,9 +61,150 @@ async fn a_restore_brings_back_data_and_nothing_else() {
         let tokens = get(&secure, "/v1/acl/tokens").await;
         assert_eq!([tokens.contains(&revoked), tokens.contains(&newer)], [is_whole, !is_whole]);
         let key = get(&secure, "/v1/kv/leader").await;
-        assert!(key.contains(if is_whole { &former_holder } else { &holder }), "{key}");
+        assert!(key.contains(&holder), "{key}");
         assert!(is_whole || !get(&secure, "/v1/catalog/nodes").await.contains("gone"));
     }
+}
+
+/// Runs `snapshot restore` with the management token. Returns its exit code, and all its output.
+fn restore(secure: &Secure, agent: &Agent, arguments: &[&str]) -> (i32, String) {
+    let (code, out, err) = lictor(Some(agent), &[&["snapshot", "restore", "-token", &secure.root], arguments].concat());
+    (code, out + &err)
+}
+
+/// The arguments of the undo command in the output of a restore.
+fn undo_arguments(output: &str) -> Vec<&str> {
+    let file = output.lines().find_map(|line| line.strip_prefix("==> The former data is saved as ")).unwrap();
+    let command = output.lines().find_map(|line| line.split_once("lictor snapshot restore ")).unwrap().1;
+    command.split(' ').filter(|word| word.starts_with('-')).chain([file.split_once(':').unwrap().1]).collect()
+}
+
+fn save(secure: &Secure) -> String {
+    let backup = secure.cluster.dir.join("backup.snap").display().to_string();
+    manage(secure, &["snapshot", "save", &backup]);
+    backup
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_write_during_a_restore_stays_or_is_in_the_former_data() {
+    let secure = Secure::new(3).await;
+    let client = secure.client(4, "web1").await;
+    for number in 0..8 {
+        secure.admin_request("PUT", &format!("/v1/kv/ballast/{number}"), json!("x".repeat(400_000))).await;
+    }
+    let backup = save(&secure);
+
+    for flag in ["-whole=false", "-whole"] {
+        let arguments = ["snapshot", "restore", flag, "-token", &secure.root, &backup].map(str::to_owned);
+        let mut command = tokio::process::Command::new(LICTOR);
+        command.args(arguments).env("CONSUL_HTTP_ADDR", format!("{}:8500", client.ip));
+        let mut acknowledged = Vec::new();
+        let writer = async {
+            for number in 0.. {
+                let key = format!("orders/{flag}/{number}/");
+                let (status, _) =
+                    secure.send_request(&client, &secure.root, "PUT", &format!("/v1/kv/{key}"), json!(1)).await;
+                acknowledged.extend((status == 200).then_some(key));
+            }
+        };
+        let output = tokio::select! {
+            output = command.output() => String::from_utf8(output.unwrap().stderr).unwrap(),
+            () = writer => unreachable!(),
+        };
+
+        let former = lictor(None, &["kv", "export", "-snapshot", undo_arguments(&output).last().unwrap(), "orders/"]).1;
+        let found = former + &manage(&secure, &["kv", "export", "orders/"]);
+        assert!(!acknowledged.is_empty());
+        acknowledged.retain(|key| !found.contains(key));
+        assert_eq!(acknowledged, [""; 0], "{output}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_folder_returns_beside_a_program_with_a_lock() {
+    let secure = Secure::new(1).await;
+    let client = secure.client(4, "web1").await;
+    let session = secure.admin_request("PUT", "/v1/session/create", Value::Null).await;
+    let session = serde_json::from_str::<Value>(&session).unwrap()["ID"].as_str().unwrap().to_owned();
+    let write_all = |value| {
+        for key in ["app/color", "apple/kind", "vault/data"] {
+            manage(&secure, &["kv", "put", key, value]);
+        }
+        manage(&secure, &["kv", "put", "-acquire", "-session", &session, "vault/core/lock", value]);
+    };
+    let values = || manage(&secure, &["kv", "get", "-recurse"]).replace('\n', " ");
+    write_all("old");
+    let backup = save(&secure);
+    write_all("new");
+    manage(&secure, &["kv", "delete", "app/color"]);
+    let today = values();
+
+    let (code, preview) = restore(&secure, &client, &["-dry-run", &backup]);
+    let rows = Vec::from_iter(preview.lines().map(|line| Vec::from_iter(line.split_whitespace()).join(" ")));
+    assert_eq!(rows[1..4], ["keys app/ 1 0 0", "keys apple/ 0 1 0", "keys vault/ 0 1 0"], "{preview}");
+    assert!(code == 0 && preview.contains("would be refused"), "{preview}");
+    for arguments in [&[][..], &["-whole"], &["-folder=vault"]] {
+        let (code, refusal) = restore(&secure, &client, &[arguments, &[&backup]].concat());
+        assert!(code == 1 && refusal.contains("vault/core/lock") && refusal.contains("-beside-locks"), "{refusal}");
+    }
+    assert!(restore(&secure, &client, &["-folder=ap", &backup]).1.contains("has no key"));
+    assert_eq!(values(), today);
+
+    for (flag, expected) in [
+        ("-folder=app", "app/color:old apple/kind:new vault/core/lock:new vault/data:new "),
+        ("-beside-locks", "app/color:old apple/kind:old vault/core/lock:new vault/data:old "),
+    ] {
+        let (_, output) = restore(&secure, &client, &[flag, &backup]);
+        assert_eq!(values(), expected, "{output}");
+        assert_eq!(restore(&secure, &secure.servers[0], &undo_arguments(&output)).0, 0, "{output}");
+        assert_eq!(values(), today, "{output}");
+    }
+
+    let (code, _, refusal) = lictor(None, &["kv", "export", "-snapshot", &backup, "app"]);
+    assert!(code == 1 && refusal.contains("apple/kind"), "{refusal}");
+    let (_, saved, warning) = lictor(None, &["kv", "export", "-snapshot", &backup, "vault"]);
+    assert!(
+        saved.contains("vault/data") && !saved.contains("lock") && warning.contains("vault/core/lock"),
+        "{warning}"
+    );
+    let entries = json!([{"key": "vault/core/lock", "value": "b2xk"}, {"key": "vault/data", "value": "b2xk"}]);
+    let imported = lictor(Some(&client), &["kv", "import", "-token", &secure.root, &entries.to_string()]);
+    assert!(
+        imported.0 == 0 && imported.1 == "Imported: vault/data\n" && imported.2.contains("vault/core/lock"),
+        "{imported:?}"
+    );
+    assert!(values().ends_with("vault/core/lock:new vault/data:old "));
+
+    let archive = secure.cluster.http.put(client.url("/v1/snapshot")).body(fs::read(&backup).unwrap());
+    let response = archive.header("x-consul-token", &secure.root).send().await.unwrap();
+    assert_eq!((response.status().as_u16(), response.text().await.unwrap().as_str()), (200, ""), "Consul's route");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_backup_of_another_cluster_needs_a_flag_unless_it_is_older_than_this_one() {
+    let staging = Secure::new(1).await;
+    manage(&staging, &["kv", "put", "app/origin", "staging"]);
+    let older = staging.cluster.dir.join("older.snap").display().to_string();
+    fs::rename(save(&staging), &older).unwrap();
+    let mut production = Secure::new(1).await;
+    manage(&production, &["kv", "put", "app/origin", "production"]);
+    let newer = save(&staging);
+    production.servers[0].kill();
+    production.servers[0].start();
+    production.healthy().await;
+
+    let server = &production.servers[0];
+    for flag in ["-whole=false", "-other-datacenter", "-without-credentials", "-folder=app"] {
+        let (code, refusal) = restore(&production, server, &[flag, &newer]);
+        assert!(code == 1 && refusal.contains("another cluster"), "{flag}: {refusal}");
+    }
+    assert!(!restore(&production, server, &["-dry-run", &older]).1.contains("refused"));
+    assert_eq!(manage(&production, &["kv", "get", "app/origin"]), "production\n");
+
+    assert_eq!(restore(&production, server, &["-whole", &newer]).0, 0);
+    let read =
+        async || production.send_request(server, &staging.root, "GET", "/v1/kv/app/origin?raw", Value::Null).await.1;
+    assert_eq!(read().await, "staging");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

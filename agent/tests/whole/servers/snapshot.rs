@@ -71,12 +71,8 @@ async fn a_snapshot_is_saved_and_restored_through_any_agent() {
         assert_eq!(cluster.get(agent, "/v1/kv/new?stale").await.unwrap().0, 404);
     }
 
-    assert_eq!(
-        cluster.json(&client, "/v1/kv/lock").await[0]["Session"],
-        holder,
-        "the session lives, and holds its lock"
-    );
-    assert_eq!(cluster.put(&client, &format!("/v1/session/renew/{holder}"), "").await.unwrap().0, 200);
+    assert_eq!(cluster.json(&client, "/v1/kv/lock").await[0].get("Session"), None, "an ended session stays ended");
+    assert_eq!(cluster.put(&client, &format!("/v1/session/renew/{holder}"), "").await.unwrap().0, 404);
 
     // Later writes get an index higher than any that was seen before, and everything survives a restart.
     cluster.put(&client, "/v1/kv/old", "3").await.unwrap();

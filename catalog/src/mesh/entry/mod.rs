@@ -299,7 +299,7 @@ impl ConfigEntry {
         json_weight(&self.stored_json()).saturating_add(rows.saturating_mul(ROW_WEIGHT + repeated))
     }
 
-    pub(super) fn as_intentions(&self) -> Option<&ServiceIntentions> {
+    pub(crate) fn as_intentions(&self) -> Option<&ServiceIntentions> {
         if let Self::ServiceIntentions(entry) = self { Some(entry) } else { None }
     }
 

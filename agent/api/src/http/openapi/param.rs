@@ -176,11 +176,16 @@ pub(crate) const RESTORE: &[Param] = &[
     Param::new(
         "whole",
         Switch,
-        "Also in the same cluster, restores the snapshot's trust, nodes, instances and sessions.",
+        "Restores the snapshot's trust, nodes and instances too, and accepts a snapshot of another cluster.",
     ),
     Param::new("without-saving", Switch, "Goes on if the former data cannot be saved."),
     Param::new("other-datacenter", Switch, "Accepts a snapshot of another datacenter."),
+    Param::new("beside-locks", Switch, "Also changes the keys in the top folder of a held lock."),
+    Param::new("folder", Text, "Restores only this folder of keys, and keeps the keys that were added since."),
+    Param::new("prune", Switch, "With `folder`: deletes the keys that were added since."),
+    Param::new("dry-run", Switch, "Only counts the changes."),
 ];
+pub(crate) const SUMMARY: &[Param] = &[Param::new("summary", Switch, "Responds as `/v1/snapshot/restore` does.")];
 /// The consistency mode of a read.
 pub(crate) const CONSISTENCY: &[Param] = &[DC, DC_ALIAS, STALE, CONSISTENT, MAX_STALE, CACHED];
 /// Blocking until something changes.

@@ -1,7 +1,7 @@
 //! The routes for operators: snapshots, status, consensus, gossip keys, replication and the bridge.
 
 use super::entries::{agent_put, catalog_write, get, keyring_write};
-use super::responses::{ACL_DISABLED, INVALID_REQUEST, KEYRING_FAILED, TRUE};
+use super::responses::{ACL_DISABLED, INVALID_REQUEST, KEYRING_FAILED, RESTORE_FAILURES, TRUE};
 use crate::call::Method;
 use crate::http::openapi::{ARCHIVE, body, json, list, one, param, shape, words};
 use crate::http::properties::Property::{FromWan, NeedsGossip, NoIndex, Urgent};
@@ -9,6 +9,7 @@ use crate::http::route::Permission::{Filtered, Open, Read, Write};
 use crate::http::route::ServedBy::{Agent, Catalog};
 use crate::http::route::{Body, Route};
 use crate::http::wire::WithQueryMeta;
+use crate::http::wire::restore::RestoreSummary;
 use crate::http::{acl, autopilot, bridge, keyring, operator, servers, snapshot, status, usage, wan};
 use lictor_catalog::acl::Resource;
 use lictor_core::order::RecoveryPlan;
@@ -22,14 +23,19 @@ pub(super) const CLUSTER: &[Route] = &[
     agent_put("/v1/snapshot", Write(Resource::Acl), Body::Streamed, snapshot::restore)
         .says(
             "Restores a snapshot; for a Consul snapshot, the response lists what was skipped",
-            &[param::BACKUP, param::RESTORE],
+            &[param::BACKUP, param::RESTORE, param::SUMMARY],
             &[],
         )
         .reads(ARCHIVE)
-        .or(&[
-            words(409, "The restore needs the parameter that the text names; nothing was changed."),
-            words(500, "The body is not a valid snapshot; nothing was changed."),
-        ]),
+        .or(RESTORE_FAILURES),
+    agent_put("/v1/snapshot/restore", Write(Resource::Acl), Body::Streamed, snapshot::restore_with_summary)
+        .says(
+            "Previews or restores a snapshot, or one folder of it, and counts the changes; an addition to Consul's API",
+            &[param::BACKUP, param::RESTORE],
+            one::<RestoreSummary>(),
+        )
+        .reads(ARCHIVE)
+        .or(RESTORE_FAILURES),
     get("/v1/status/leader", Open, Catalog, status::leader).says(
         "The address of the leader; empty when there is none",
         &[param::DATACENTER],

@@ -12,6 +12,10 @@ pub(super) const NOT_FOUND: Other = words(404, "Not found.");
 pub(super) const INVALID_REQUEST: Other =
     words(500, "The request is invalid, or conflicts with the catalog; the text says why.");
 pub(super) const BAD_PARAMETER: Other = words(500, "A parameter is missing or unknown; the text names it.");
+pub(super) const RESTORE_FAILURES: &[Other] = &[
+    words(409, "The restore is refused, and the text names the remedy; nothing was changed."),
+    words(500, "The body is not a valid snapshot; nothing was changed."),
+];
 pub(super) const SERVICE_UNHEALTHY: &[Other] = &[
     shape::<Fare<'_>>(429, "A check warns."),
     shape::<Fare<'_>>(503, "A check is critical, or the service is in maintenance."),

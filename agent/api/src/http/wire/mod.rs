@@ -41,6 +41,7 @@ mod metrics;
 mod node;
 mod prepared;
 mod query_meta;
+pub mod restore;
 mod rows;
 mod selection;
 mod service;

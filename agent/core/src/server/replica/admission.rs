@@ -46,6 +46,8 @@ impl Replica {
                     RestoreCommand::Commit { .. }
                         | RestoreCommand::CommitAsSuccessor { .. }
                         | RestoreCommand::CommitData { .. }
+                        | RestoreCommand::CommitEdits { .. }
+                        | RestoreCommand::CommitKeepingLocks { .. }
                 )
         );
         if !changes_entries {

@@ -20,8 +20,8 @@ impl Role {
         }
     }
 
-    /// Ends expired sessions and retentions. Deadlines are in log time, which stands still while no leader can write, so that a session
-    /// never gets less than its TTL.
+    /// Ends expired sessions and retentions, and continues a restore. Deadlines are in log time, which stands still while no leader
+    /// can write, so that a session never gets less than its TTL.
     pub(super) fn expire_sessions(&mut self, now: Instant, effects: &mut Vec<Effect>) -> Result<(), DivergenceError> {
         let (Some(replica), Some(leadership)) = (&mut self.replica, &mut self.leadership) else { return Ok(()) };
         if replica.status().applied < leadership.last_expiry {
@@ -29,7 +29,8 @@ impl Role {
         }
         let Some(now_ms) = replica.log_time(now) else { return Ok(()) };
         let sessions = replica.store().expiries(now_ms).take(EXPIRIES_MAX).map(Command::Session);
-        let due: Vec<_> = sessions.chain(replica.store().retention_expiry(now_ms).map(Command::Health)).collect();
+        let retentions = replica.store().retention_expiry(now_ms).map(Command::Health);
+        let due: Vec<_> = sessions.chain(retentions).chain(replica.store().restore_continuation()).collect();
         if due.is_empty() {
             return Ok(());
         }

@@ -174,7 +174,12 @@ impl Dispatcher {
     }
 
     pub(crate) fn backup_source(&self) -> archive::Source {
-        archive::Source { datacenter: Some(self.facts().config.datacenter.clone()), cluster: self.client.cluster() }
+        archive::Source {
+            datacenter: Some(self.facts().config.datacenter.clone()),
+            cluster: self.client.cluster(),
+            filtered_cluster: None,
+            saved_ms: Some(clock::unix_ms()),
+        }
     }
 }
 

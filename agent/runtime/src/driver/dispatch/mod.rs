@@ -2,6 +2,7 @@
 //! itself as the `Host`.
 
 mod backup;
+mod former_data;
 mod host;
 mod restore;
 
@@ -46,7 +47,7 @@ use std::net::IpAddr;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 /// Everything that a request may need.
 #[derive(Debug)]
@@ -68,6 +69,7 @@ pub struct Dispatcher {
     /// Asks the process to read its configuration again.
     reloads: mpsc::Sender<oneshot::Sender<Reloaded>>,
     backups: Arc<Semaphore>,
+    last_save: watch::Sender<former_data::LastSave>,
     /// `dns_config.srv_default_port`, as it was last loaded.
     pub(crate) srv_default_port: AtomicBool,
     recent: Recent,
@@ -123,6 +125,7 @@ impl Dispatcher {
             tokens: tokens.map(Mutex::new),
             rng: Mutex::new(rng),
             backups: Arc::new(Semaphore::new(backup::BACKUPS_MAX)),
+            last_save: watch::Sender::new(None),
             streams: Arc::default(),
             recent: Recent::default(),
             mdns: MdnsDiscovery::default(),

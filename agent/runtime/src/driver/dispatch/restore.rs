@@ -1,36 +1,86 @@
-//! Restores an archive through the log, after a server has saved the data that it replaces.
+//! Restores an archive through the log. A server does that, and saves the data that it replaces.
 
 use super::Dispatcher;
 use super::backup::too_many_backups;
-use crate::body::channel;
-use crate::os::clock;
-use hyper::body::Incoming;
+use crate::body::channel::{self, BoxError};
+use bytes::Bytes;
+use hyper::body::{Body, Incoming};
 use lictor_api::call::{Reply, RestoreOptions};
-use lictor_api::http::wire;
-use lictor_api::rpc::restore::{SaveBeforeRestoreRequest, SavedFile};
+use lictor_api::http::wire::restore::RestoreSummary;
+use lictor_api::http::{outcome, wire};
+use lictor_api::rpc::restore::RestoreRequest;
 use lictor_api::rpc::transport::RpcError;
 use lictor_base::sync::lock;
-use lictor_catalog::Store;
-use lictor_core::archive::{self, ARCHIVE_MAX};
-use lictor_core::unserved::Unserved;
-use lictor_dispatch::authorize;
-use lictor_dispatch::forward::{CALL_TIMEOUT, confirmed_view};
-use lictor_dispatch::host::Host as _;
-use lictor_dispatch::port::restore::Origin;
-use lictor_dispatch::port::restore_plan::{RestorePlan, RestoreRefusal, until_served};
-use lictor_dispatch::servers::{self, Policy, Prefer, Traffic, Urgency, Verdict};
+use lictor_core::archive::ARCHIVE_MAX;
+use lictor_dispatch::host::{Host as _, Operation};
+use lictor_dispatch::port::restore::{Origin, await_tokens};
+use lictor_dispatch::port::restore_plan::{RestoreBase, RestorePlan, RestoreRefusal, until_served};
+use lictor_dispatch::servers::{self, Link, Policy, Prefer, Traffic, Urgency, Verdict};
+use lictor_migrate::report::Report;
 use lictor_migrate::snapshot::{self, Snapshot};
-use std::net::SocketAddr;
+use serde::Serialize;
+use std::error::Error;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
-/// How long a client agent waits for a server to save the former data.
-const SAVE_TIMEOUT: Duration = Duration::from_secs(120);
+/// Says whether a restore was `whole`, or took only the `data`.
+const RESTORED: &str = "x-lictor-restored";
+
+/// The body of the response.
+#[derive(Serialize)]
+struct Response {
+    #[serde(flatten)]
+    summary: Option<RestoreSummary>,
+    #[serde(flatten)]
+    report: Option<Report>,
+}
 
 impl Dispatcher {
-    /// Replaces the catalog by the archive in a body, once all of it was found valid. `token`: that of the client.
-    pub(crate) async fn restore(&self, body: Incoming, token: &str, options: RestoreOptions) -> Reply {
-        let Some(_permit) = self.backup_permit() else { return too_many_backups() };
+    /// Restores the archive in a body, once all of it was found valid. `token`: that of the client.
+    pub(crate) async fn restore(self: &Arc<Self>, body: Incoming, token: &str, options: RestoreOptions) -> Reply {
+        let request = RestoreRequest { token: self.speakers.secret_for(token).into(), options };
+        let reply = match self.facts().config.server {
+            true => self.restore_here(body, request).await,
+            false => self.forward_restore(body, request).await,
+        };
+        reply.unwrap_or_else(|refusal| refusal)
+    }
+
+    /// A plan needs the present state with every secret, so a client agent leaves it to a server.
+    async fn forward_restore(&self, body: Incoming, request: RestoreRequest) -> Result<Reply, Reply> {
+        let _permit = self.backup_permit().ok_or_else(too_many_backups)?;
+        let body = Mutex::new(Some(body));
+        let take_body = || lock(&body).take();
+        let send_to = |link: Link<'_, Self>| self.client.restore(link.server(), &request, take_body);
+        let policy = Policy {
+            prefer: Prefer::Leader,
+            traffic: Traffic::Blocking,
+            operation: Operation::Write,
+            ..Policy::read(Urgency::Caller)
+        };
+
+        let reply = match until_served(self, Operation::Write, || servers::send(self, policy, send_to, Verdict::Accept))
+            .await?
+        {
+            Ok(reply) => reply,
+            Err(RpcError::Lost) => return Err(outcome::unknown("the server was lost before it answered")),
+            Err(refusal) => return Err(Reply::text(500, format!("nothing was changed, since {refusal}"))),
+        };
+        if reply.header(RESTORED) == Some("whole") {
+            await_tokens(self, request.token.reveal()).await;
+        }
+        Ok(reply)
+    }
+
+    /// On a server, for a caller that was authorized. The error is a response too.
+    pub(crate) async fn restore_here(
+        self: &Arc<Self>,
+        body: impl Body<Data = Bytes, Error: Into<BoxError> + Send> + Send + Unpin + 'static,
+        request: RestoreRequest,
+    ) -> Result<Reply, Reply> {
+        let RestoreRequest { token, options } = request;
+        let token = token.reveal();
+        let _permit = self.backup_permit().ok_or_else(too_many_backups)?;
+
         let facts = Arc::clone(&self.handle.facts);
         let unpack = move |input| {
             let datacenter = Some(facts.config.datacenter.as_str());
@@ -38,90 +88,82 @@ impl Dispatcher {
             snapshot::unpack(input, snapshot::Target { datacenter, session_ttl_exact: http.session_ttl_exact })
         };
         let Snapshot { store, report, source, meta, consul_datacenter, .. } =
-            match channel::read(body, ARCHIVE_MAX, unpack).await {
-                Ok(Ok(snapshot)) => snapshot,
-                Ok(Err(invalid)) => return Reply::text(500, format!("{invalid}; nothing was changed")),
-                Err(lost) => return Reply::text(500, lost.to_string()),
-            };
+            channel::read(body, ARCHIVE_MAX, unpack).await.map_err(unchanged)?.map_err(unchanged)?;
 
+        let base = Arc::new(RestoreBase::read(&**self, token).await?);
         let origin = Origin::new(source, &meta).with_consul_datacenter(consul_datacenter);
-        let headers = match self.save_and_restore(&store, origin, options, &self.speakers.secret_for(token)).await {
-            Ok(headers) => headers,
-            Err(reply) => return reply,
-        };
+        let RestoreOptions { is_dry_run, has_summary, .. } = options;
+        let planning = tokio::task::spawn_blocking({
+            let base = Arc::clone(&base);
+            move || RestorePlan::new(&base, store, origin, &options)
+        });
+        let plan = planning.await.map_err(unchanged)??;
 
-        for note in report.iter().flat_map(|report| &report.notes) {
+        let response = Response { summary: has_summary.then(|| plan.summary.clone()), report };
+        let is_empty = response.summary.is_none() && response.report.is_none();
+        let reply = if is_empty { Reply::empty(200) } else { Reply::json(wire::shown(&response, false)) };
+        if is_dry_run {
+            return Ok(with_warnings(reply, &plan.warnings));
+        }
+
+        let reply = self.save_and_restore(plan, base, token, reply).await?;
+        for note in response.report.iter().flat_map(|report| &report.notes) {
             tracing::warn!("{} in Consul's snapshot: {note}", if note.skipped { "skipped" } else { "changed" });
         }
-        let reply = report.map_or_else(|| Reply::empty(200), |report| Reply::json(wire::shown(&report, false)));
-        headers.into_iter().fold(reply, |reply, (name, value)| reply.with(name, value))
+        Ok(reply)
     }
 
-    /// Returns the headers that report on the restore.
+    /// Adds the headers that report on the restore to `reply`.
     async fn save_and_restore(
-        &self,
-        backup: &Store,
-        origin: Origin,
-        options: RestoreOptions,
+        self: &Arc<Self>,
+        plan: RestorePlan,
+        base: Arc<RestoreBase>,
         token: &str,
-    ) -> Result<Vec<(&'static str, String)>, Reply> {
-        let plan = RestorePlan::new(self, backup, origin, options, token).await?;
-        let mut headers = Vec::new();
+        mut reply: Reply,
+    ) -> Result<Reply, Reply> {
         let mut warnings = Vec::new();
-        match until_served(self, || self.save_former_data(token)).await? {
-            Ok(Some((node, path))) => {
-                headers.push(("x-lictor-former-data", header(&format!("{node}:{path}"))));
-                headers.push(("x-lictor-restored", if plan.is_whole() { "whole" } else { "data" }.to_owned()));
+        let mut file = match self.save_former_data(Arc::clone(&base.view)).await {
+            Ok(file) => file,
+            Err(error) if plan.needs_former_data => return Err(RestoreRefusal::Unsaved(error.to_string()).into()),
+            Err(error) => {
+                warnings.push(format!("the former data was not saved: {error}"));
+                None
             }
-            Ok(None) => {}
-            Err(error) if plan.needs_former_data() => return Err(RestoreRefusal::Unsaved(error).into()),
-            Err(error) => warnings.push(format!("the former data was not saved: {error}")),
-        }
-
-        warnings.extend(plan.run(self, token).await?);
-        tracing::info!(index = %backup.index(), whole = plan.is_whole(), "a snapshot was restored");
-        if !warnings.is_empty() {
-            let warning = header(&warnings.join("; "));
-            tracing::warn!("{warning}");
-            headers.push(("x-lictor-warning", warning));
-        }
-        Ok(headers)
-    }
-
-    /// A backup has every secret, so a client agent leaves it to a server.
-    async fn save_former_data(&self, token: &str) -> Result<SavedFile, RpcError> {
-        if self.facts().config.server {
-            return self.save_before_restore(token).await;
-        }
-
-        let request = SaveBeforeRestoreRequest(token.to_owned().into());
-        let save_at = async |server: SocketAddr| -> Result<SavedFile, RpcError> {
-            Ok(self.client.request(server, &request, SAVE_TIMEOUT).await?)
         };
-        let policy = Policy { prefer: Prefer::Leader, traffic: Traffic::Blocking, ..Policy::read(Urgency::Caller) };
-        servers::send(self, policy, |link| save_at(link.server()), Verdict::Accept).await
+        drop(base);
+
+        let is_whole = plan.is_whole();
+        let replaces_later_writes = plan.replaces_later_writes();
+        let restored = plan.run(&**self, token).await?;
+        tracing::info!(whole = is_whole, "a snapshot was restored");
+        if replaces_later_writes && let Some(earlier) = &file {
+            match self.supersede_former_data(restored.id, earlier).await {
+                Ok(exact) => file = Some(exact),
+                Err(error) => warnings.push(format!(
+                    "the former data lacks the writes during the restore, since {error}. Each other server has saved \
+                     them in its directory before-restore"
+                )),
+            }
+        }
+
+        if let Some(file) = file {
+            reply =
+                reply.with("x-lictor-former-data", header(&format!("{}:{}", self.facts().node_name, file.display())));
+        }
+        warnings.extend(restored.warnings);
+        for warning in &warnings {
+            tracing::warn!("{}", header(warning));
+        }
+        Ok(with_warnings(reply.with(RESTORED, if is_whole { "whole" } else { "data" }), &warnings))
     }
+}
 
-    /// On a server: saves all that is committed in its data directory.
-    pub(crate) async fn save_before_restore(&self, token: &str) -> Result<SavedFile, RpcError> {
-        let view = confirmed_view(self, clock::now() + CALL_TIMEOUT).await?;
-        authorize::authorize_backup(self, &view, token).map_err(|error| RpcError::Denied(error.to_string()))?;
-        let Some(backups) = self.own_backups() else { return Ok(None) };
+fn unchanged(error: impl Error) -> Reply {
+    Reply::text(500, format!("{error}; nothing was changed"))
+}
 
-        let source = self.backup_source();
-        let save = move || {
-            // A save removes the partial files of earlier ones.
-            static SAVING: Mutex<()> = Mutex::new(());
-            let _saving = lock(&SAVING);
-            backups.save_before_restore(clock::unix_ms(), |file| archive::write(&view, source.clone(), file))
-        };
-        let saved = tokio::task::spawn_blocking(save).await.map_err(|_stopped| Unserved::Busy)?;
-
-        let node = &self.facts().node_name;
-        let path = saved.map_err(|error| RpcError::Denied(format!("{node} {error}")))?;
-        tracing::info!(path = %path.display(), "saved the data that a restore is to replace");
-        Ok(Some((node.to_string(), path.display().to_string())))
-    }
+fn with_warnings(reply: Reply, warnings: &[String]) -> Reply {
+    if warnings.is_empty() { reply } else { reply.with("x-lictor-warning", header(&warnings.join("; "))) }
 }
 
 /// A header cannot have control characters.

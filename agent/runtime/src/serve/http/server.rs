@@ -387,7 +387,7 @@ async fn open_stream(
             Ok(archive.boxed_unsync())
         }
         Source::Restore(token, options) => Err(match streamed {
-            Some(body) => Box::pin(dispatcher.restore(body, token.reveal(), options)).await,
+            Some(body) => Box::pin(dispatcher.restore(body, token.reveal(), *options)).await,
             None => Reply::text(400, "the archive to restore is missing"),
         }),
     }

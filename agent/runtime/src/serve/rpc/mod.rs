@@ -32,7 +32,7 @@ use hyper::body::{Body as _, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use lictor_api::rpc::request::Request as _;
-use lictor_api::rpc::restore::SaveBeforeRestoreRequest;
+use lictor_api::rpc::restore::{RestoreRequest, SaveBeforeRestoreRequest};
 use lictor_api::rpc::transport::RpcError;
 use lictor_api::rpc::wan::Greeting;
 use lictor_api::rpc::{
@@ -47,6 +47,7 @@ use lictor_core::unserved::Unserved;
 use lictor_dispatch::admission;
 use lictor_dispatch::admission::state::Class;
 use lictor_dispatch::port::enrol;
+use lictor_dispatch::port::restore_plan::RestoreBase;
 use lictor_dispatch::port::{self, Endpoint, MESSAGE_MAX, Peer, PeerConnection, PortError, Unary};
 use lictor_gossip::Lineage;
 use serde::de::DeserializeOwned;
@@ -102,6 +103,8 @@ pub(super) struct Connection {
     slot: Slot,
     /// Whether the connection carries the subscription of an agent whose home is this server.
     is_home: AtomicBool,
+    /// Has a receiver for each restore that the connection carries.
+    restores: watch::Sender<()>,
 }
 
 /// Serves the port until the task is dropped, or the agent is about to stop.
@@ -189,7 +192,9 @@ async fn connection(
     let batched = Arc::new(Semaphore::new(STREAMS_MAX as usize));
     let pacer = Pacer::default();
     let is_home = AtomicBool::new(false);
-    let connection = Arc::new(Connection { dispatcher, caller, session, bytes, batched, socket, pacer, slot, is_home });
+    let restores = watch::Sender::new(());
+    let connection =
+        Arc::new(Connection { dispatcher, caller, session, bytes, batched, socket, pacer, slot, is_home, restores });
     let Connection { caller, session, .. } = &*connection;
 
     let service = service_fn({
@@ -233,8 +238,7 @@ async fn connection(
 
     tokio::select! {
         () = unless_silent(drained, || caller.hello().is_some() || caller.remote().is_some(), greeting_timeout) => {}
-        () = session.ended(tls) => {}
-        () = connection.revoked() => {}
+        () = connection.distrusted(tls) => {}
     }
 }
 
@@ -244,6 +248,19 @@ impl Connection {
         let state = &self.dispatcher.state;
         let is_server = self.caller.hello().is_none_or(|hello| hello.cluster.is_some());
         if is_server { state.admission().retry_after(clock::now()) } else { state.retry_after(clock::now()) }
+    }
+
+    /// Completes when the connection must end, because its caller is no longer trusted.
+    async fn distrusted(&self, tls: &Tls) {
+        tokio::select! {
+            () = self.session.ended(tls) => {}
+            () = self.revoked() => {}
+        }
+        // A restore may end the trust in its own caller, which must still get the response.
+        if !self.restores.is_closed() {
+            self.restores.closed().await;
+            sleep(REVOCATION_INTERVAL).await;
+        }
     }
 
     /// Completes when the caller's certificate is revoked, or it lacks a credential that is required now.
@@ -401,6 +418,7 @@ async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Resu
                 Err(refusal) => reply(StatusCode::FORBIDDEN, refusal.to_string()),
             }
         }
+        Endpoint::Restore => Box::pin(restore(body, connection)).await?,
         Endpoint::Letters => envelopes(body, dispatcher, caller).await?,
         Endpoint::State => state(body, dispatcher, caller).await?,
         Endpoint::Bootstrap => bootstrap(body, connection).await?,
@@ -449,6 +467,21 @@ async fn save(body: Incoming, connection: &Connection) -> Result<PortResponse, P
         Ok(Err(denial)) => refuse_backup(denial.into(), true),
         Err(reason) => reply(StatusCode::OK, backup_head(Err(reason))),
     })
+}
+
+async fn restore(body: Incoming, connection: &Connection) -> Result<PortResponse, PortError> {
+    let mut frames = FrameReader::new(body, MESSAGE_MAX);
+    let head = timeout(BODY_TIMEOUT, frames.next()).await.or(Err(Malformed))??.ok_or(Malformed)?;
+    let request: RestoreRequest = rpc::decode_request(&head)?;
+    let dispatcher = &connection.dispatcher;
+
+    // Only an authorized caller may fill the memory, and keep its connection open.
+    let result = async {
+        RestoreBase::read(&**dispatcher, request.token.reveal()).await?;
+        let _restore = connection.restores.subscribe();
+        dispatcher.restore_here(ChannelBody::relayed(frames), request).await
+    };
+    Ok(reply(StatusCode::OK, rpc::encode(&result.await.unwrap_or_else(|refusal| refusal))))
 }
 
 /// The first frame names the sending and the receiving engine. Messages for another engine are refused: the sender

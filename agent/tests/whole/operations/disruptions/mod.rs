@@ -25,7 +25,7 @@ enum Disruption {
     Restart,
     /// The data returns to a backup from before the command's start.
     Restore,
-    /// So do the nodes and sessions.
+    /// So do the nodes and tokens.
     WholeRestore,
     /// All requests get this status for a while.
     Refusal(StatusCode),
@@ -48,8 +48,8 @@ const TABLE: [(Job, &[Disruption]); 6] = [
     (Job::DockerSync, &[]),
     (Job::KubernetesSync, &[]),
     (Job::Watch, &[]),
-    // Both end the session. The lock is then really lost, so the child must not go on.
-    (Job::Lock, &[Disruption::Restart, Disruption::WholeRestore]),
+    // It ends the session. The lock is then really lost, so the child must not go on.
+    (Job::Lock, &[Disruption::Restart]),
     (Job::SnapshotAgent, &[]),
 ];
 

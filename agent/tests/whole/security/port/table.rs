@@ -6,8 +6,10 @@ use crate::support::cluster::LICTOR;
 use crate::support::production::Secure;
 use bytes::Bytes;
 use lictor_api::call::Consistency;
+use lictor_api::call::{Reply, RestoreOptions};
 use lictor_api::rpc::credentials::KeysRequest;
 use lictor_api::rpc::refresh::RefreshRequest;
+use lictor_api::rpc::restore::RestoreRequest;
 use lictor_api::rpc::wan;
 use lictor_api::rpc::{
     BackupRequest, CertificateRequest, Forwarded, Hello, RowsRequest, SettingsRequest, Submitted, TokenResolution,
@@ -25,7 +27,7 @@ use uuid::Uuid;
 ///
 /// The callers: no certificate; a service's; an agent's; that with a narrow token; an operator's client certificate; a
 /// server's; and, to show that the request is valid, an agent's with the management token.
-const TABLE: [(&str, &str); 37] = [
+const TABLE: [(&str, &str); 38] = [
     ("/hello", "--YYYYY"),
     ("/call", "--ooooY"),
     ("/calls", "--ooooY"),
@@ -46,6 +48,7 @@ const TABLE: [(&str, &str); 37] = [
     ("/save/2", "------Y"),
     ("/save/before-restore", "------Y"),
     ("/restore/target", "------Y"),
+    ("/restore", "------Y"),
     ("/letters", "-----Y-"),
     ("/state", "-----Y-"),
     ("/bootstrap", "-----Y-"),
@@ -84,6 +87,7 @@ fn request(path: &str, token: &str) -> Bytes {
         "/calls" => frame(&request("/call", &token)),
         "/submit/2" => encode(&(submission(registration("web1", SECRET)), token)),
         "/identify/2" | "/save/before-restore" | "/restore/target" => encode(&token),
+        "/restore" => frame(&encode(&RestoreRequest { token: token.into(), options: RestoreOptions::default() })),
         "/part/3" | "/part/current" => encode(&RowsRequest { scope, known: None, token, current: false }),
         "/view/2" => encode(&(1_u64, scope, token, Duration::ZERO)),
         "/subscribe/5" => stream(encode(&(0_u8, 1_u64, watch, Index(0)))),
@@ -129,6 +133,9 @@ async fn verdict(port: &Port, path: &str, token: &str) -> char {
     let (status, body) = response(port, path, token).await;
     let served = match (status, path) {
         (403, _) => return '-',
+        (200, "/restore") if decode::<Reply>(&body).unwrap().status == 403 => return '-',
+        // The empty archive has reached its decoder.
+        (200, "/restore") => contains(&body, "nothing was changed"),
         // The empty message has reached its decoder.
         (
             400,

@@ -1,0 +1,287 @@
+//! Applies the edits by which a restore brings back a cluster's own data. `restore_edits` has planned them from one state of
+//! the store, the base, which the server has also saved. A row that was written since stays, so no write is lost.
+//!
+//! Edits are staged first, and no query sees them. The commit applies those of keys, config entries and queries at once.
+//! Those of external nodes cost more, so the leader applies any beyond [`NODE_EDITS_MAX`] in further entries.
+
+use super::apply::Change;
+use super::locks::Lock;
+use super::rows::encode;
+use super::{Refusal, Store};
+use crate::command::{Command, Entry, PreparedCommand, RestoreCommand};
+use crate::mesh::{ConfigEntry, Kind};
+use crate::model::{Check, Index, KvRow, Node, NodeName, PreparedQuery, Service, ServiceId, folded};
+use imbl::Vector;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use uuid::Uuid;
+
+/// Maximum number of edits of external nodes in one entry. It decides what an entry does, so it never changes.
+const NODE_EDITS_MAX: usize = 1000;
+
+/// The write of one row. With `existed`, the base has a version of the row.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Edit {
+    PutKey {
+        row: KvRow,
+        existed: bool,
+    },
+    DeleteKey(String),
+    /// Sequential keys get at least this number.
+    RaiseSequence(u64),
+    PutEntry {
+        entry: Arc<ConfigEntry>,
+        existed: bool,
+    },
+    DeleteEntry(Kind, String),
+    PutQuery {
+        query: Arc<PreparedQuery>,
+        existed: bool,
+    },
+    DeleteQuery(Uuid),
+    DropStoppedBridge,
+    PutNode {
+        node: Arc<Node>,
+        existed: bool,
+    },
+    /// The new checks come with their instance, which would pass without them.
+    PutInstance {
+        instance: Arc<Service>,
+        existed: bool,
+        checks: Vec<Arc<Check>>,
+    },
+    /// Results change often, so the base's version is compared instead of its index. Today's result stays.
+    PutCheck {
+        check: Arc<Check>,
+        base: Option<Arc<Check>>,
+    },
+    /// Has the base's version.
+    DeleteCheck(Arc<Check>),
+    DeleteInstance(NodeName, ServiceId),
+    DeleteNode(NodeName),
+}
+
+impl Edit {
+    /// Its size in the log, in bytes.
+    pub fn size(&self) -> usize {
+        encode(Vec::new(), self).len()
+    }
+
+    /// The external node that it concerns, if any.
+    fn node(&self) -> Option<&NodeName> {
+        match self {
+            Self::PutNode { node, .. } => Some(&node.name),
+            Self::PutInstance { instance, .. } => Some(&instance.node),
+            Self::PutCheck { check, .. } | Self::DeleteCheck(check) => Some(&check.node),
+            Self::DeleteInstance(node, _) | Self::DeleteNode(node) => Some(node),
+            _ => None,
+        }
+    }
+}
+
+/// The last restore by edits.
+#[derive(Clone, Default, PartialEq)]
+pub(super) struct Patch {
+    pub(super) id: u64,
+    /// The number of steps that have staged edits.
+    pub(super) count: u64,
+    /// The log time of the last such step.
+    pub(super) time_ms: u64,
+    /// The highest index of the base; 0 until the commit.
+    pub(super) base: Index,
+    /// Those that are not applied yet.
+    pub(super) edits: Vector<Edit>,
+}
+
+impl Patch {
+    pub(super) const fn is_committed(&self) -> bool {
+        self.base.0 > 0
+    }
+
+    /// Whether a row with this `modify_index`, or its absence, is what the base had.
+    fn is_unchanged(&self, modify_index: Option<Index>, existed: bool) -> bool {
+        modify_index.map_or(!existed, |index| existed && index <= self.base)
+    }
+}
+
+impl Store {
+    /// The command that continues a committed restore, while that has edits left.
+    pub fn restore_continuation(&self) -> Option<Command> {
+        let is_unfinished = self.patch.is_committed() && !self.patch.edits.is_empty();
+        is_unfinished.then_some(Command::Restore(RestoreCommand::Continue))
+    }
+
+    /// Whether the restore with this ID has applied all its edits.
+    pub fn has_finished_restore(&self, id: u64) -> bool {
+        self.patch.id != id || (self.patch.is_committed() && self.patch.edits.is_empty())
+    }
+
+    /// What these edits make of this store, which is their base.
+    #[must_use]
+    pub fn with_edits(&self, edits: &[Edit]) -> Self {
+        let patch = Patch { base: self.highest_index(), edits: edits.into(), ..Patch::default() };
+        let mut store = Self { patch, ..self.clone() };
+        while let Some(command) = store.restore_continuation() {
+            let entry = Entry { time_ms: store.time_ms, id: 0, command };
+            store.apply(Index(store.index.0 + 1), &entry);
+        }
+        store
+    }
+
+    pub(super) fn stage_edits(&mut self, id: u64, number: u64, edits: &[Edit]) -> Result<(), Refusal> {
+        if self.patch.id != id && number == 0 && self.restore_continuation().is_none() {
+            self.patch = Patch { id, ..Patch::default() };
+        }
+        if self.patch.id != id || number > self.patch.count {
+            return Err(Refusal::NotStaged { id });
+        }
+
+        if number == self.patch.count && !self.patch.is_committed() {
+            self.patch.count += 1;
+            self.patch.time_ms = self.time_ms;
+            self.patch.edits.extend(edits.iter().cloned());
+        }
+        Ok(())
+    }
+
+    pub(super) fn commit_edits(
+        &mut self,
+        id: u64,
+        count: u64,
+        base: Index,
+        change: &mut Change,
+    ) -> Result<(), Refusal> {
+        // The rows of a whole restore have old indexes, and would pass for those of the base.
+        if self.patch.id != id || self.patch.count != count || base < self.restore_index {
+            return Err(Refusal::NotStaged { id });
+        }
+        if !self.patch.is_committed() {
+            self.patch.base = base;
+            self.apply_edits(change);
+        }
+        Ok(())
+    }
+
+    /// Applies the next edits of a committed restore.
+    pub(super) fn apply_edits(&mut self, change: &mut Change) {
+        let mut node_edits = 0;
+        while self.patch.is_committed()
+            && node_edits < NODE_EDITS_MAX
+            && let Some(edit) = self.patch.edits.pop_front()
+        {
+            let Some(node) = edit.node() else {
+                self.apply_data_edit(&edit, change);
+                continue;
+            };
+            node_edits += 1;
+            // An agent may have taken the name.
+            if self.node(node).is_none_or(|present| self.is_data(present)) {
+                self.apply_node_edit(&edit, &node.folded(), change);
+            }
+        }
+    }
+
+    fn apply_data_edit(&mut self, edit: &Edit, change: &mut Change) {
+        let is_primary = self.replication().is_none();
+        match edit {
+            Edit::PutKey { row, existed } if self.is_key_unchanged(row.key(), *existed) => {
+                let saved = row.entry();
+                // Fencing relies on a lock index that never falls.
+                let lock = self.lock_of(saved.key);
+                let lock = Lock { index: lock.index.max(saved.lock_index), ..lock };
+                self.put_key(saved.key, saved.value, saved.flags, lock, change);
+            }
+            Edit::DeleteKey(key) if self.is_key_unchanged(key, true) => self.remove_key(key, change),
+            Edit::RaiseSequence(number) => self.kv.next_number = self.kv.next_number.max(*number),
+            Edit::PutEntry { entry, existed }
+                if is_primary && self.is_entry_unchanged(entry.kind(), entry.name(), *existed) =>
+            {
+                self.copy_entry(entry.kind(), entry.name(), Some(entry), change);
+            }
+            Edit::DeleteEntry(kind, name) if is_primary && self.is_entry_unchanged(*kind, name, true) => {
+                self.copy_entry(*kind, name, None, change);
+            }
+            Edit::PutQuery { query, existed } if self.is_query_unchanged(query.id, *existed) => {
+                // It is refused if its session has ended, or if a query that stays has its name.
+                let _ = self.put_prepared(query, change);
+            }
+            Edit::DeleteQuery(id) if self.is_query_unchanged(*id, true) => {
+                self.apply_prepared(&PreparedCommand::Delete(*id), change);
+            }
+            Edit::DropStoppedBridge => {
+                self.bridge = self.connected_bridge();
+                change.touch_all();
+            }
+            _ => {}
+        }
+    }
+
+    fn is_key_unchanged(&self, key: &str, existed: bool) -> bool {
+        self.patch.is_unchanged(self.kv.get(key).map(|row| row.entry().modify_index), existed)
+    }
+
+    fn is_entry_unchanged(&self, kind: Kind, name: &str, existed: bool) -> bool {
+        self.patch.is_unchanged(self.mesh.entries.get(kind, name).map(|row| row.modify_index), existed)
+    }
+
+    fn is_query_unchanged(&self, id: Uuid, existed: bool) -> bool {
+        self.patch.is_unchanged(self.prepared(id).map(|query| query.modify_index), existed)
+    }
+
+    /// `node` is folded.
+    fn apply_node_edit(&mut self, edit: &Edit, node: &str, change: &mut Change) {
+        match edit {
+            Edit::PutNode { node: saved, existed } if self.is_node_unchanged(node, *existed) => {
+                self.copy_node(saved, change);
+            }
+            Edit::PutInstance { instance, existed, checks }
+                if self.is_instance_unchanged(node, &instance.id, *existed) =>
+            {
+                let checks = checks.iter().filter(|check| self.check(node, &check.id).is_none());
+                let checks = checks.map(|check| Check::clone(check)).collect();
+                self.register_on(node, Some(instance), checks, change);
+            }
+            Edit::PutCheck { check, base } => match (self.check(node, &check.id), base) {
+                (None, None) => self.register_on(node, None, vec![Check::clone(check)], change),
+                (Some(present), Some(base)) if present.has_definition_of(base) => {
+                    self.register_on(node, None, vec![check.with_result_of(present)], change);
+                }
+                _ => {}
+            },
+            Edit::DeleteCheck(base) => {
+                let present = self.check(node, &base.id).filter(|present| present.equals_except_output(base));
+                if present.is_some() && self.may_remove_checks(node, present.into_iter()) {
+                    self.remove_check(node, &base.id.folded(), change);
+                }
+            }
+            Edit::DeleteInstance(_, id) if self.is_instance_unchanged(node, id, true) => {
+                if self.may_remove_checks(node, self.checks.of_instance(node, &folded(id)).iter()) {
+                    self.remove_service(node, &folded(id), change);
+                }
+            }
+            Edit::DeleteNode(_) if self.is_node_unchanged(node, true) => {
+                let is_used = self.services_of(node).next().is_some() || self.sessions.of_node(node).next().is_some();
+                if !is_used && self.may_remove_checks(node, self.checks_of(node)) {
+                    self.remove_node(node, change);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn is_node_unchanged(&self, node: &str, existed: bool) -> bool {
+        self.patch.is_unchanged(self.node(node).map(|node| node.modify_index), existed)
+    }
+
+    fn is_instance_unchanged(&self, node: &str, id: &str, existed: bool) -> bool {
+        self.patch.is_unchanged(self.service(node, id).map(|instance| instance.modify_index), existed)
+    }
+
+    /// Whether none of these checks of a node is newer than the base, or needed by a session.
+    fn may_remove_checks<'a>(&self, node: &str, mut checks: impl Iterator<Item = &'a Arc<Check>>) -> bool {
+        let needed = self.checks_of_sessions(node);
+        checks.all(|check| {
+            (check.create_index <= self.patch.base || check.is_verdict()) && !needed.contains(&check.id.folded())
+        })
+    }
+}
