@@ -2,6 +2,7 @@
 
 use crate::cli::client::Client;
 use crate::cli::table::printable;
+use lictor_client::rows::Pair;
 use lictor_client::{ClientError, Request};
 use lictor_config::encoding::base64;
 use serde::Deserialize;
@@ -75,8 +76,6 @@ pub(crate) struct BatchError {
 }
 
 pub(crate) fn write(client: &Client, batch: &[Operation<'_>]) -> Result<(), BatchError> {
-    let of_key =
-        |operation: &Operation<'_>, cause| BatchError { subject: format!("key {}", printable(operation.key)), cause };
     // A large value does not fit into a transaction, whereas a path cannot hold every key.
     if let [operation] = batch
         && (operation.verb == Verb::Set || operation.size() > BATCH_BYTES)
@@ -86,17 +85,33 @@ pub(crate) fn write(client: &Client, batch: &[Operation<'_>]) -> Result<(), Batc
     }
 
     let body = Value::from_iter(batch.iter().map(|operation| operation.to_json()));
-    let Err(mut cause) = client.send_ok(Request::put("/v1/txn").json(&body)) else { return Ok(()) };
+    client.send_ok(Request::put("/v1/txn").json(&body)).map(drop).map_err(|cause| transaction_error(batch, cause))
+}
 
+/// The present state of the keys in a batch. One that does not exist has the index 0.
+pub(crate) fn read(client: &Client, batch: &[Operation<'_>]) -> Result<Vec<Pair>, BatchError> {
+    let body =
+        Value::from_iter(batch.iter().map(|operation| json!({"KV": {"Verb": "get-or-empty", "Key": operation.key}})));
+    let response = client.send_ok(Request::put("/v1/txn").query("consistent", "").json(&body));
+    let Lookups { results } =
+        response.and_then(|response| response.json()).map_err(|cause| transaction_error(batch, cause))?;
+    Ok(results.into_iter().flatten().map(|result| result.pair).collect())
+}
+
+fn of_key(operation: &Operation<'_>, cause: ClientError) -> BatchError {
+    BatchError { subject: format!("key {}", printable(operation.key)), cause }
+}
+
+fn transaction_error(batch: &[Operation<'_>], mut cause: ClientError) -> BatchError {
     if let ClientError::Status { body, .. } = &mut cause
         && let Ok(Rollback { errors }) = serde_json::from_str(body)
         && let Some(failure) = errors.into_iter().next()
         && let Some(operation) = batch.get(failure.op_index)
     {
         *body = printable(&failure.what);
-        return Err(of_key(operation, cause));
+        return of_key(operation, cause);
     }
-    Err(BatchError { subject: format!("{} keys from {}", batch.len(), printable(batch[0].key)), cause })
+    BatchError { subject: format!("{} keys from {}", batch.len(), printable(batch[0].key)), cause }
 }
 
 fn write_alone(client: &Client, operation: &Operation<'_>) -> Result<(), ClientError> {
@@ -108,6 +123,19 @@ fn write_alone(client: &Client, operation: &Operation<'_>) -> Result<(), ClientE
     }
     let body = "its index is stale".to_owned();
     Err(ClientError::Status { status: 409, body, missing_rule: None, is_outcome_unknown: false })
+}
+
+/// The response to a transaction that reads keys.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Lookups {
+    results: Option<Vec<Lookup>>,
+}
+
+#[derive(Deserialize)]
+struct Lookup {
+    #[serde(rename = "KV")]
+    pair: Pair,
 }
 
 /// The response to a transaction that has failed.

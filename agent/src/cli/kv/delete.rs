@@ -70,9 +70,7 @@ fn delete_folder(client: &Client, name: &str) -> Result<Vec<Request>, ClientErro
     let query = [("keys", String::new()), ("separator", "/".to_owned())];
     let found: Vec<String> = client.find(&format!("/v1/kv/{}", client::escape(name)), &query)?.unwrap_or_default();
     if let Some(neighbour) = found.iter().find(|key| *key != name && **key != folder) {
-        return Err(ClientError::Invalid(format!(
-            "it also matches {neighbour:?}; write {folder:?} for only that folder, or add -by-prefix for both"
-        )));
+        return Err(ClientError::Invalid(super::ambiguity(name, neighbour)));
     }
 
     // The folder is last, since it may hold the lock of a sequencer.

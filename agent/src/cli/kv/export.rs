@@ -10,6 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::{ArgMatches, Command};
 use lictor_catalog::acl::{Level, Resource, Rule};
+use lictor_catalog::model::{KvEntry, KvRow, is_in_folder};
 use lictor_client::Request;
 use lictor_config::flags::switch;
 use serde::{Deserialize, Serialize};
@@ -32,6 +33,7 @@ pub(crate) fn arguments(command: Command) -> Command {
     client::server_options(command.args([
         super::positional().value_name("PREFIX").help("Key prefix; all keys if not given"),
         text("snapshot", "FILE", "Read the keys from this snapshot, without an agent"),
+        switch("by-prefix", "With -snapshot: export every key that begins with PREFIX, such as apple/x for app"),
         switch("partial", "Export the keys that the token may read, even if it may not read all"),
     ]))
 }
@@ -41,15 +43,37 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let prefix = words.first().map_or("", String::as_str);
     // Also if it is empty, as from an unset variable: the cluster's own keys must not pass for saved ones.
     match matches.get_one::<String>("snapshot") {
-        Some(file) => Ok(export(prefix, &from_snapshot(Path::new(file), prefix)?)),
+        Some(file) => from_snapshot(Path::new(file), prefix, is_on(matches, "by-prefix")),
+        None if is_on(matches, "by-prefix") => Err(CommandError::usage("-by-prefix needs -snapshot")),
         None => from_agent(&environment.client(matches)?, prefix, is_on(matches, "partial")),
     }
 }
 
-fn from_snapshot(path: &Path, prefix: &str) -> Result<Vec<Entry>, CommandError> {
+/// The value of a lock is the state of its holder at that time, and must not return.
+fn from_snapshot(path: &Path, prefix: &str, by_prefix: bool) -> Result<Output, CommandError> {
     let backup = snapshot::open(path)?;
-    let rows = backup.store.keys_under(prefix.strip_prefix('/').unwrap_or(prefix)).map(|row| row.entry());
-    Ok(rows.map(|row| Entry { key: row.key.to_owned(), flags: row.flags, value: STANDARD.encode(row.value) }).collect())
+    let prefix = prefix.strip_prefix('/').unwrap_or(prefix);
+    let rows = backup.store.keys_under(prefix).map(KvRow::entry);
+    let (locks, rows): (Vec<_>, Vec<_>) = rows.partition(KvEntry::is_live);
+    if !by_prefix
+        && !prefix.is_empty()
+        && let Some(neighbour) = rows.iter().find(|row| !is_in_folder(row.key, prefix))
+    {
+        return Err(CommandError::Refused(format!(
+            "Error! Did not export {prefix}: {}",
+            super::ambiguity(prefix, neighbour.key)
+        )));
+    }
+
+    let entries =
+        rows.iter().map(|row| Entry { key: row.key.to_owned(), flags: row.flags, value: STANDARD.encode(row.value) });
+    let entries = Vec::from_iter(entries);
+    Ok(match locks.is_empty() {
+        true => export(prefix, &entries),
+        false => {
+            Output { stderr: super::lock_warning("omitted", locks.iter().map(|row| row.key)), ..to_json(&entries) }
+        }
+    })
 }
 
 fn from_agent(client: &Client, prefix: &str, allows_partial: bool) -> Result<Output, CommandError> {

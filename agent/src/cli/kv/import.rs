@@ -1,19 +1,22 @@
 //! `kv import`: writes the output of `kv export` or of the HTTP API, to this or another cluster.
 //!
 //! Keys are written in batches, each completely or not at all. After a failure, the keys written before are reported
-//! and stay.
+//! and stay. A key that is locked is skipped, since its value is the state of its holder.
 
 use super::Entry;
 use super::batch::{self, BatchError, Operation, Verb};
-use crate::cli::client;
+use crate::cli::client::{self, Client, ClientError};
 use crate::cli::progress::Progress;
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
 use lictor_base::json::{BadField, Object, same};
 use lictor_base::nearest::nearest;
+use lictor_catalog::model::SEMAPHORE_FLAGS;
+use lictor_client::rows::Pair;
 use lictor_config::encoding::base64;
 use lictor_config::encoding::decode;
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::path::Path;
 
 pub(crate) fn arguments(command: Command) -> Command {
@@ -46,21 +49,60 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let operations = Vec::from_iter(operations);
     let progress = Progress::of("importing", operations.iter().map(Operation::size).sum::<usize>() as u64);
     let mut stdout = Vec::new();
-    let mut failed = None;
+    let mut stderr = String::new();
+    let mut output = Output::default();
     for batch in batch::batches(&operations) {
-        if let Err(BatchError { subject, cause }) = batch::write(&client, batch) {
-            failed = Some(CommandError::context(format!("Error! Failed writing data for {subject}"))(cause));
-            break;
-        }
+        let locked = match write_unlocked(&client, batch) {
+            Ok(locked) => locked,
+            Err(BatchError { subject, cause }) => {
+                output = CommandError::context(format!("Error! Failed writing data for {subject}"))(cause).output();
+                break;
+            }
+        };
         progress.inc(batch.iter().map(Operation::size).sum::<usize>() as u64);
-        stdout.extend(super::key_lines("Imported: ", batch.iter().map(|operation| operation.key)));
+        let (skipped, written): (Vec<_>, Vec<_>) =
+            batch.iter().map(|operation| operation.key).partition(|key| locked.contains(*key));
+        stdout.extend(super::key_lines("Imported: ", written.into_iter()));
+        stderr += &super::lock_warning("skipped", skipped.into_iter());
     }
     progress.finish();
 
-    Ok(match failed {
-        None => Output { stdout, ..Output::default() },
-        Some(failure) => Output { stdout, ..failure.output() },
-    })
+    Ok(Output { stdout, stderr: stderr + &output.stderr, ..output })
+}
+
+/// Writes the keys of a batch that are not locked, and returns the others.
+///
+/// Check-and-set notices a lock that is taken between the read and the write. It would never succeed for a key that changes
+/// all the time, so the second attempt does without.
+fn write_unlocked(client: &Client, batch: &[Operation<'_>]) -> Result<BTreeSet<String>, BatchError> {
+    match write_after_read(client, batch, Verb::Cas) {
+        Err(BatchError { cause: ClientError::Status { status: 400..500, .. }, .. }) => {
+            write_after_read(client, batch, |_index| Verb::Set)
+        }
+        result => result,
+    }
+}
+
+/// `verb` gets the `ModifyIndex` of a key.
+fn write_after_read(
+    client: &Client,
+    batch: &[Operation<'_>],
+    verb: fn(u64) -> Verb,
+) -> Result<BTreeSet<String>, BatchError> {
+    let present = batch::read(client, batch)?;
+    let is_locked =
+        |pair: &&Pair| pair.session.as_ref().is_some_and(|id| !id.is_empty()) || pair.flags == SEMAPHORE_FLAGS;
+    let locked = BTreeSet::from_iter(present.iter().filter(is_locked).map(|pair| pair.key.clone()));
+
+    let unlocked = batch.iter().filter(|operation| !locked.contains(operation.key)).map(|operation| {
+        let index = present.iter().find(|pair| pair.key == operation.key).map_or(0, |pair| pair.modify_index);
+        Operation { verb: verb(index), ..*operation }
+    });
+    let operations = Vec::from_iter(unlocked);
+    if !operations.is_empty() {
+        batch::write(client, &operations)?;
+    }
+    Ok(locked)
 }
 
 /// The entries to write. All of them are checked before the first is written.

@@ -53,6 +53,19 @@ fn fence(matches: &clap::ArgMatches) -> Option<(&'static str, String)> {
     matches.get_one::<String>("sequencer").map(|sequencer| ("sequencer", sequencer.clone()))
 }
 
+/// Why a name without a final slash is refused.
+fn ambiguity(name: &str, neighbour: &str) -> String {
+    format!(
+        "it also matches {neighbour:?}; write {:?} for only that folder, or add -by-prefix for both",
+        format!("{name}/")
+    )
+}
+
+/// A line for each of these locked keys, which says what was done with it.
+fn lock_warning<'a>(effect: &str, keys: impl Iterator<Item = &'a str>) -> String {
+    keys.map(|key| format!("Warning: {effect} {key:?}, since it belongs to a held lock\n")).collect()
+}
+
 /// One line for each key.
 fn key_lines<'a>(label: &str, keys: impl Iterator<Item = &'a str>) -> Vec<u8> {
     let mut lines = Vec::new();
