@@ -17,7 +17,7 @@ pub(crate) fn texts(name: &'static str, value: &'static str, help: &'static str)
     text(name, value, help).action(ArgAction::Append)
 }
 
-/// A flag that narrows a command. An empty value, as from an unset variable, is refused, since it would select everything.
+/// A flag that narrows a command or its result. An empty value, as from an unset variable, would lift that limit, and is refused.
 pub(crate) fn selector(name: &'static str, value: &'static str, help: &'static str) -> Arg {
     text(name, value, help).value_parser(NonEmptyStringValueParser::new())
 }

@@ -1,5 +1,6 @@
-//! Explains an empty list that ACLs may have caused.
+//! Explains an empty list that ACLs may have caused, and warns of keys that they have left out.
 
+use super::args::{flag_value, is_on};
 use super::client::{Client, Options};
 use super::maint;
 use super::verb::{Environment, Output};
@@ -22,7 +23,7 @@ const LISTS: [(&str, &str); 11] = [
 ];
 
 /// Adds a line on standard error to the output of the command in `root`.
-pub(super) fn explain_empty(mut output: Output, root: &ArgMatches, environment: &Environment) -> Output {
+pub(super) fn explain_hidden(mut output: Output, root: &ArgMatches, environment: &Environment) -> Output {
     let commands = Vec::from_iter(std::iter::successors(root.subcommand(), |(_, matches)| matches.subcommand()));
     let path = Vec::from_iter(commands.iter().map(|(name, _)| *name)).join(" ");
     let Some((_, resource)) = LISTS.iter().find(|(list, _)| *list == path) else { return output };
@@ -31,7 +32,11 @@ pub(super) fn explain_empty(mut output: Output, root: &ArgMatches, environment: 
     let text = output.stdout.trim_ascii();
     let is_table_header = output.styled && !text.contains(&b'\n');
     let is_empty = is_table_header || matches!(text, b"" | b"[]" | b"{}");
-    if !is_empty || output.stderr == maint::FILTERED {
+    let is_key_list = path == "kv get" && (is_on(matches, "recurse") || is_on(matches, "keys"));
+    // A watch of the services gives its own warning.
+    let is_explained = output.stderr == maint::FILTERED
+        || (path == "watch" && flag_value(matches, "type").as_deref() == Some("services"));
+    if !(is_empty || is_key_list) || is_explained {
         return output;
     }
 

@@ -73,11 +73,17 @@ pub(super) struct WatchQuery {
     form: PayloadForm,
     /// The kind and name of the one service or prefix that it watches.
     subject: Option<(&'static str, String)>,
+    lists_services: bool,
 }
 
 impl WatchQuery {
     pub(super) fn list(path: &str) -> Self {
-        Self { request: Request::get(path).queries([client::NO_CALLER]), form: PayloadForm::List, subject: None }
+        Self {
+            request: Request::get(path).queries([client::NO_CALLER]),
+            form: PayloadForm::List,
+            subject: None,
+            lists_services: false,
+        }
     }
 
     pub(super) fn read(matches: &ArgMatches) -> Result<Self, CommandError> {
@@ -137,7 +143,7 @@ impl WatchQuery {
         query.extend(text("filter").map(|filter| ("filter", filter)));
         let prefix = text("prefix").map(|prefix| ("key", prefix.trim_start_matches('/').to_owned()));
         let subject = text("service").map(|service| ("service", service)).or(prefix);
-        Ok(Self { request: Request::get(&path).queries(query), form, subject })
+        Ok(Self { request: Request::get(&path).queries(query), form, subject, lists_services: kind == "services" })
     }
 
     /// The current result, without a retry.
@@ -148,6 +154,10 @@ impl WatchQuery {
     fn accept(&self, response: Response) -> Result<Response, ClientError> {
         let is_absent = response.is_missing_key() && matches!(self.form, PayloadForm::Key | PayloadForm::Keys);
         if is_absent { Ok(response) } else { response.success() }
+    }
+
+    async fn hides_services(&self, client: &Client, response: &Response) -> bool {
+        self.lists_services && client.hidden_rows(response.is_filtered(), &[("service", "")]).await != HiddenRows::None
     }
 
     /// Fails for a result that is empty because of ACLs, which would pass for a loss of all instances or keys.
@@ -177,6 +187,8 @@ struct WatchState {
     filtered: bool,
     /// Whether they hid all of them.
     is_hidden: bool,
+    /// Whether it has warned of hidden services.
+    has_warned: bool,
     /// The last payload that was passed on.
     payload: Option<String>,
     event: Option<String>,
@@ -336,7 +348,13 @@ impl<'a> Watcher<'a> {
         loop {
             let result = match watch.next(query.request.clone(), |response| query.accept(response)).await {
                 Ok(response) => match query.check_visible(watch.agent(), &response).await {
-                    Ok(()) => state.change(query.form, &response),
+                    Ok(()) => {
+                        if !state.has_warned && query.hides_services(watch.agent(), &response).await {
+                            state.has_warned = true;
+                            warn("ACLs may have hidden services that the token may not read.");
+                        }
+                        state.change(query.form, &response)
+                    }
                     Err(error) => {
                         if !std::mem::replace(&mut state.is_hidden, true) {
                             warn(&format!("Watch skips an empty result: {error}"));

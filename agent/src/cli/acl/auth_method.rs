@@ -2,7 +2,7 @@
 
 use super::objects::AuthMethod;
 use super::show::{self, Printer};
-use super::{delete as delete_row, flag_value, is_on, put, required, text};
+use super::{delete as delete_row, flag_value, is_on, put, required, selector, text};
 use crate::cli::client::{self, escape};
 use crate::cli::data;
 use crate::cli::verb::{CommandError, Environment, Output};
@@ -26,7 +26,7 @@ fn content_flags() -> [Arg; 8] {
     [
         text("display-name", "TEXT", "Human-readable name"),
         text("description", "TEXT", "Description of the auth method"),
-        text("max-token-ttl", "DURATION", "Lifetime of the tokens that logins create"),
+        selector("max-token-ttl", "DURATION", "Lifetime of the tokens that logins create"),
         text("token-locality", "WORD", "Scope of the tokens that logins create: local or global"),
         text("config", "JSON | @FILE | -", "Configuration: inline, from a file, or from standard input"),
         text("kubernetes-host", "URL", "The Kubernetes API server"),

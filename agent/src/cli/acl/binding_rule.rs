@@ -2,7 +2,7 @@
 
 use super::objects::{BindingRule, Variables};
 use super::show::{self, Printer};
-use super::{delete as delete_row, flag_value, is_on, put, required, resolve_id, text};
+use super::{delete as delete_row, flag_value, is_on, put, required, resolve_id, selector, text};
 use crate::cli::client::{self, Client};
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
@@ -13,7 +13,7 @@ const RULE: &str = "/v1/acl/binding-rule";
 fn content_flags() -> [Arg; 5] {
     [
         text("description", "TEXT", "Description of the binding rule"),
-        text("selector", "EXPRESSION", "Only for logins whose claims match"),
+        selector("selector", "EXPRESSION", "Only for logins whose claims match"),
         text("bind-type", "TYPE", "What to grant: service, node, role, policy or templated-policy"),
         text("bind-name", "NAME", "Name of the identity, role or policy to grant; may contain claims: ${value.name}"),
         text("bind-vars", "name=VALUE", "Variable of the templated policy"),

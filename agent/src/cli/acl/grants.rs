@@ -156,8 +156,7 @@ fn add<T: PartialEq>(all: &mut Vec<T>, more: Vec<T>) {
     }
 }
 
-/// Applies the flags to a token's grants. As in Consul, policies, roles and templates stay if none are named;
-/// identities do not.
+/// Applies the flags to a token's grants. What no flag names stays.
 pub(super) fn update(client: &Client, token: &mut Token, matches: &ArgMatches) -> Result<(), CommandError> {
     let mut set = read(matches, "")?;
     let mut added = read(matches, "append-")?;
@@ -179,17 +178,21 @@ pub(super) fn update(client: &Client, token: &mut Token, matches: &ArgMatches) -
     }
 
     let grants = &mut token.grants;
-    replace(&mut grants.policies, set.policies, added.policies, true);
-    replace(&mut grants.roles, set.roles, added.roles, true);
-    replace(&mut grants.service_identities, set.service_identities, added.service_identities, false);
-    replace(&mut grants.node_identities, set.node_identities, added.node_identities, false);
-    replace(&mut grants.templated_policies, templated(matches, "replace-")?, added.templated_policies, true);
+    if is_on(matches, "clear-identities") {
+        grants.service_identities.clear();
+        grants.node_identities.clear();
+    }
+    replace(&mut grants.policies, set.policies, added.policies);
+    replace(&mut grants.roles, set.roles, added.roles);
+    replace(&mut grants.service_identities, set.service_identities, added.service_identities);
+    replace(&mut grants.node_identities, set.node_identities, added.node_identities);
+    replace(&mut grants.templated_policies, templated(matches, "replace-")?, added.templated_policies);
     Ok(())
 }
 
-/// With `keep_by_default`, the existing items stay if neither `set` nor `added` has any.
-fn replace<T: PartialEq>(all: &mut Vec<T>, set: Vec<T>, added: Vec<T>, keep_by_default: bool) {
-    if !set.is_empty() || (added.is_empty() && !keep_by_default) {
+/// The existing items stay if `set` has none.
+fn replace<T: PartialEq>(all: &mut Vec<T>, set: Vec<T>, added: Vec<T>) {
+    if !set.is_empty() {
         *all = set;
     }
     add(all, added);
@@ -208,7 +211,7 @@ pub(super) fn update_role(client: &Client, role: &mut Role, matches: &ArgMatches
     }
     let replaced = templated(matches, "replace-")?;
     let added = templated(matches, "append-")?;
-    replace(&mut role.grants.templated_policies, replaced, added, true);
+    replace(&mut role.grants.templated_policies, replaced, added);
     Ok(())
 }
 
@@ -218,15 +221,14 @@ mod tests {
 
     #[test]
     fn what_is_named_replaces_and_what_is_appended_adds() {
-        let check = |set: &[u8], added: &[u8], keep_by_default, expected: &[u8]| {
+        let check = |set: &[u8], added: &[u8], expected: &[u8]| {
             let mut all = vec![1, 2];
-            replace(&mut all, set.to_vec(), added.to_vec(), keep_by_default);
-            assert_eq!(all, expected, "{set:?} {added:?} {keep_by_default}");
+            replace(&mut all, set.to_vec(), added.to_vec());
+            assert_eq!(all, expected, "{set:?} {added:?}");
         };
-        check(&[], &[], true, &[1, 2]);
-        check(&[], &[], false, &[]);
-        check(&[3], &[], true, &[3]);
-        check(&[], &[2, 3], false, &[1, 2, 3]);
-        check(&[4], &[2], true, &[4, 2]);
+        check(&[], &[], &[1, 2]);
+        check(&[3], &[], &[3]);
+        check(&[], &[2, 3], &[1, 2, 3]);
+        check(&[4], &[2], &[4, 2]);
     }
 }

@@ -28,12 +28,14 @@ pub(crate) mod why;
 pub(super) use objects::Token;
 
 use super::Verb;
-use super::args::{flag_value, flag_values, is_on, required, text, texts};
+use super::args::{flag_value, flag_values, is_on, required, selector, text, texts};
 use super::client::{self, Client, ClientError};
 use super::verb::{CommandError, Output};
-use clap::{Arg, Command};
+use clap::{Arg, ArgMatches, Command};
+use lictor_base::list::examples;
 use lictor_catalog::model::{self, AclPolicy};
 use lictor_client::Request;
+use lictor_config::flags::switch;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -140,7 +142,36 @@ fn read_arguments(command: Command) -> Command {
 
 /// The arguments of `delete` for a policy or a role.
 fn delete_arguments(command: Command) -> Command {
-    client::server_options(command.args(selector_flags()))
+    let in_use = switch("in-use", "Delete it even if tokens, roles or binding rules use it. They lose it for good");
+    client::server_options(command.args(selector_flags()).arg(in_use))
+}
+
+/// Deletes a policy or a role, unless it has `users` and the flags do not allow that.
+fn delete_unused(
+    client: &Client,
+    matches: &ArgMatches,
+    kind: &str,
+    id: &str,
+    users: fn(&Client, &str) -> Result<Vec<String>, ClientError>,
+) -> Result<Output, CommandError> {
+    let path = format!("/v1/acl/{kind}/{id}");
+    // The servers refuse to delete a built-in policy.
+    if !is_on(matches, "in-use") && !id.parse().is_ok_and(AclPolicy::is_built_in) {
+        let failure = format!("Error deleting {kind} {id:?}");
+        let row: Option<Value> = client.find(&path, &[]).map_err(CommandError::context(&failure))?;
+        if let Some(name) = row.as_ref().and_then(|row| row["Name"].as_str()) {
+            let context = format!("{failure}: its users in all datacenters cannot be listed (-in-use omits that)");
+            let users = users(client, name).map_err(CommandError::context(context))?;
+            if !users.is_empty() {
+                return Err(CommandError::Refused(format!(
+                    "{failure}: {name:?} is used by {}. Creating it again would not link it. Remove it from its users \
+                     first, or add -in-use",
+                    examples(users.iter())
+                )));
+            }
+        }
+    }
+    delete(client, &path, kind, id)
 }
 
 /// Sends a value as JSON, and decodes the response.

@@ -2,9 +2,8 @@
 
 use super::objects::Policy;
 use super::show::{self, Printer};
-use super::{
-    delete as delete_row, flag_value, flag_values, is_on, put, required, resolve_id, selector_flags, text, texts,
-};
+use super::{delete_unused, flag_value, flag_values, is_on, put, required, resolve_id, selector_flags, text, texts};
+use crate::cli::apply::users;
 use crate::cli::client::{self, Client, escape};
 use crate::cli::data;
 use crate::cli::verb::{CommandError, Environment, Output};
@@ -142,5 +141,5 @@ pub(crate) fn delete(matches: &ArgMatches, environment: &Environment) -> Result<
         Selector::Id(start) => by_id(&client, start)?,
         Selector::Name(_) => selector.current(&client)?.id,
     };
-    delete_row(&client, &format!("{POLICY}/{id}"), "policy", &id)
+    delete_unused(&client, matches, "policy", &id, users::of_policy)
 }

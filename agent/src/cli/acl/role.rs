@@ -2,7 +2,8 @@
 
 use super::objects::Role;
 use super::show::{self, Printer};
-use super::{delete as delete_row, flag_value, grants, is_on, put, required, resolve_id, text};
+use super::{delete_unused, flag_value, grants, is_on, put, required, resolve_id, text};
+use crate::cli::apply::users;
 use crate::cli::client::{self, Client, escape};
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
@@ -109,5 +110,5 @@ pub(crate) fn delete(matches: &ArgMatches, environment: &Environment) -> Result<
             found.ok_or_else(|| CommandError::Refused(format!("{context}: No such role with name {name}")))?.id
         }
     };
-    delete_row(&client, &format!("{ROLE}/{id}"), "role", &id)
+    delete_unused(&client, matches, "role", &id, users::of_role)
 }

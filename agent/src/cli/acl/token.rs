@@ -2,7 +2,7 @@
 
 use super::objects::{Expanded, Token};
 use super::show::{self, Printer};
-use super::{delete as delete_row, flag_value, grants, is_on, put, resolve_id, text};
+use super::{delete as delete_row, flag_value, grants, is_on, put, resolve_id, selector, text};
 use crate::cli::client::{self, Client};
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
@@ -43,7 +43,7 @@ pub(crate) fn create_arguments(command: Command) -> Command {
         text("secret", "UUID", "Secret ID; generated if not given"),
         text("token-sink-file", "FILE", "Write the secret to this new file, for -token-file, instead of printing it"),
         text("description", "TEXT", "Description of the token"),
-        text("expires-ttl", "DURATION", "Lifetime of the token; unlimited if not given"),
+        selector("expires-ttl", "DURATION", "Lifetime of the token; unlimited if not given"),
         switch("local", "Make the token valid only in this datacenter"),
     ];
     let what = command.args(flags).args(grants::flags()).args(grants::template_flags()).args(grants::role_flags());
@@ -137,16 +137,14 @@ pub(crate) fn read(matches: &ArgMatches, environment: &Environment) -> Result<Ou
 pub(crate) fn update_arguments(command: Command) -> Command {
     client::server_options(
         command
-            .after_help(
-                "Policies, templated policies and roles are kept unless you replace them. As in Consul, identities \
-                 are removed unless you specify or append some.",
-            )
+            .after_help("Policies, templated policies, roles and identities are kept unless you replace them.")
             .args(selector_flags())
             .arg(text("description", "TEXT", "Description of the token"))
             .args(grants::flags())
             .args(grants::template_changes())
             .args(grants::role_flags())
             .args(grants::added_flags())
+            .arg(switch("clear-identities", "Remove the service and node identities that no other flag names"))
             .args(grants::merging_flags())
             .args(show::flags()),
     )

@@ -4,12 +4,13 @@ use super::document::is_declarable;
 use super::files::Declaration;
 use super::node::ExternalNode;
 use super::object::{Id, Kind, Object};
+use super::users::{self, User};
 use crate::cli::client::{Client, ClientError, HiddenRows};
 use crate::cli::progress::Progress;
 use crate::cli::verb::CommandError;
-use crate::sync::EXTERNAL_SOURCE_KEY;
 use lictor_api::http::acl::policies;
 use lictor_catalog::mesh::{self, ConfigEntry};
+use lictor_catalog::model::EXTERNAL_SOURCE_KEY;
 use lictor_catalog::model::{AclPolicy, LOCK_FLAGS, SEMAPHORE_FLAGS};
 use lictor_client::rows::Pair;
 use lictor_client::{Request, Response};
@@ -55,6 +56,8 @@ pub(super) enum Protection {
     Locked,
     #[error("it belongs to a program's lock or semaphore")]
     Program,
+    #[error("a program holds a lock in its folder")]
+    LockedFolder,
     #[error("it has an external-source")]
     ExternalSource,
     #[error("it holds a secret")]
@@ -63,15 +66,6 @@ pub(super) enum Protection {
     HiddenServices,
     #[error("no document can declare it")]
     Undeclarable,
-}
-
-/// A token or a binding rule, with a policy or a role that it links to.
-#[derive(Debug)]
-pub(super) struct User {
-    pub(super) label: String,
-    pub(super) kind: Kind,
-    /// In a binding rule, the name may have variables.
-    pub(super) name: String,
 }
 
 impl Stored {
@@ -172,8 +166,7 @@ pub(super) fn read(connection: &Connection, declaration: &Declaration, prunes: b
             && reader.is_surplus(&stored.object)
     };
     if prunes && reader.cluster.objects.values().any(is_prunable_acl) {
-        reader
-            .users()
+        reader.cluster.users = users::read(&connection.client)
             .map_err(context("the tokens and binding rules of all datacenters, which may use what -prune deletes"))?;
     }
     Ok(reader.cluster)
@@ -309,33 +302,6 @@ impl Reader<'_> {
         stored_keys(pairs).for_each(|stored| self.add(stored));
         Ok(())
     }
-
-    fn users(&mut self) -> Result<(), ClientError> {
-        let client = &self.connection.client;
-        for datacenter in client.get::<Vec<String>>("/v1/catalog/datacenters", &[])? {
-            let query = [("dc", datacenter.clone()), ("consistent", String::new())];
-            let list = |path| rows::<Value>(&client.send_ok(Request::get(path).queries(query.clone()))?);
-            for token in list("/v1/acl/tokens")? {
-                let label = format!("the token {} in {datacenter}", text(&token["AccessorID"]));
-                for (kind, links) in [(Kind::Policy, "Policies"), (Kind::Role, "Roles")] {
-                    let names =
-                        token[links].as_array().into_iter().flatten().map(|link| text(&link["Name"]).to_owned());
-                    self.cluster.users.extend(names.map(|name| User { label: label.clone(), kind, name }));
-                }
-            }
-
-            for rule in list("/v1/acl/binding-rules")? {
-                let kind = match text(&rule["BindType"]) {
-                    "policy" => Kind::Policy,
-                    "role" => Kind::Role,
-                    _ => continue,
-                };
-                let label = format!("the binding rule {} in {datacenter}", text(&rule["ID"]));
-                self.cluster.users.push(User { label, kind, name: text(&rule["BindName"]).to_owned() });
-            }
-        }
-        Ok(())
-    }
 }
 
 /// Marks the keys of programs: those of locks and semaphores, and all below the folder of a locked key.
@@ -347,7 +313,8 @@ pub(super) fn stored_keys(pairs: Vec<Pair>) -> impl Iterator<Item = Stored> {
         let is_in_folder = key.match_indices('/').any(|(end, _)| folders.contains(&key[..end]));
         let protection = match session {
             Some(_) => Some(Protection::Locked),
-            None => (is_in_folder || matches!(flags, LOCK_FLAGS | SEMAPHORE_FLAGS)).then_some(Protection::Program),
+            None if matches!(flags, LOCK_FLAGS | SEMAPHORE_FLAGS) => Some(Protection::Program),
+            None => is_in_folder.then_some(Protection::LockedFolder),
         };
         Stored {
             object: Object::key(key, value.unwrap_or_default()),
@@ -366,11 +333,11 @@ fn hash(policy: &Object) -> Option<Value> {
 }
 
 /// Go writes an empty list as null.
-fn rows<T: DeserializeOwned>(response: &Response) -> Result<Vec<T>, ClientError> {
+pub(super) fn rows<T: DeserializeOwned>(response: &Response) -> Result<Vec<T>, ClientError> {
     Ok(response.json::<Option<_>>()?.unwrap_or_default())
 }
 
-fn text(value: &Value) -> &str {
+pub(super) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 

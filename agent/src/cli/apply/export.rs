@@ -1,6 +1,6 @@
 //! `export`: writes the documents that declare what the cluster stores.
 
-use super::cluster::{self, Cluster, Connection};
+use super::cluster::{self, Cluster, Connection, Protection};
 use super::document::{KEYS, SCOPE};
 use super::files::{Declaration, FILE_MIB_MAX};
 use super::object::Kind;
@@ -44,6 +44,11 @@ enum ExportError {
     NoToken,
     #[error("Nothing was exported, because the token may not read all keys under {0:?}; export longer prefixes")]
     HiddenKeys(String),
+    #[error(
+        "Nothing was exported, because a program holds a lock in the folder of {0}. The export would omit that key, and a \
+         later pruning would delete it. Wait until the lock is released, or export longer prefixes"
+    )]
+    LockedFolder(String),
 }
 
 pub(crate) fn arguments(command: Command) -> Command {
@@ -85,14 +90,22 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     if let Some(prefix) = cluster.filtered_prefixes.keys().next() {
         return Err(CommandError::refused(ExportError::HiddenKeys(prefix.clone())));
     }
+    if let Some(stored) = cluster.objects.values().find(|stored| stored.protection == Some(Protection::LockedFolder)) {
+        return Err(CommandError::refused(ExportError::LockedFolder(stored.object.label())));
+    }
 
     let (mut documents, mut warnings) = documents(&cluster, &declaration.scope);
-    warnings.extend(
-        hidden(&cluster, &declaration.scope).map(|subjects| format!("the export may be incomplete: {subjects}")),
-    );
+    let mut owns = patterns;
+    if let Some(subjects) = hidden(&cluster, &declaration.scope) {
+        warnings.push(format!("the export may be incomplete: {subjects}"));
+        if !owns.is_empty() {
+            warnings.push("its scope therefore owns only the exported objects, by their names".to_owned());
+            owns = exported_names(&cluster, &declaration.scope);
+        }
+    }
     // It is written last, so that an interrupted export owns nothing that it lacks.
-    if !patterns.is_empty() {
-        documents.push((format!("{SCOPE}.json").into(), json!({"Kind": SCOPE, "Owns": patterns})));
+    if !owns.is_empty() {
+        documents.push((format!("{SCOPE}.json").into(), json!({"Kind": SCOPE, "Owns": owns})));
     }
     write_all(directory, &documents).map_err(CommandError::refused)?;
 
@@ -101,6 +114,14 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         stderr,
         ..Output::line(format_args!("Exported {} to {}", counted(documents.len(), "document"), directory.display()))
     })
+}
+
+/// Patterns that match the exported objects, and no hidden ones. A name with `*` would match others, too.
+fn exported_names(cluster: &Cluster, scope: &Scope) -> Vec<String> {
+    let objects = cluster.objects.values().filter(|stored| stored.exemption().is_none()).map(|stored| &stored.object);
+    let named = objects.filter(|object| object.kind != Kind::Key && !object.name.contains('*'));
+    let owned = named.filter(|object| scope.owns(object.kind, &object.name));
+    owned.map(|object| format!("{}/{}", object.kind.as_str(), object.name)).collect()
 }
 
 /// The documents of all owned objects with their relative paths, and notes on what they omit.

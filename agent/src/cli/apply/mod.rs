@@ -22,6 +22,7 @@ mod report;
 mod scope;
 #[cfg(test)]
 mod tests;
+pub(super) mod users;
 
 #[cfg(feature = "malformed")]
 pub(crate) use document::malformed;

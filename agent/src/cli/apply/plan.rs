@@ -1,12 +1,12 @@
 //! Compares what the files declare with what the cluster stores. This is a pure function.
 
-use super::cluster::{Cluster, Protection, Stored, User};
+use super::cluster::{Cluster, Protection, Stored};
 use super::files::{Declaration, Declared};
 use super::node::NodeChange;
 use super::object::{Content, Id, Kind, Object};
+use super::users::{User, may_expand_to};
 use crate::cli::services::configure::SETTINGS;
 use lictor_catalog::mesh::ConfigEntry;
-use lictor_catalog::model::folded;
 use lictor_catalog::query::HIDDEN;
 use serde_json::json;
 use std::borrow::Cow;
@@ -127,7 +127,7 @@ impl<'a> Plan<'a> {
         Ok(plan)
     }
 
-    /// The API deletes a policy or a role silently, although its users then lose their permissions. One in use is an error.
+    /// A policy or a role that is in use is an error.
     /// One that a binding rule may name through a variable stays, since no change of the files could end that use.
     fn spare_used_acls(
         &mut self,
@@ -206,20 +206,4 @@ fn with_omitted(declared: &Object, stored: &Object, prunes: bool, remarks: &mut 
         new.get_or_insert_with(|| declared.clone()).meta.insert(key.clone(), value.clone());
     }
     new.map(|defaults| Object::entry(ConfigEntry::ServiceDefaults(defaults)))
-}
-
-/// Whether the `BindName` of a binding rule can result in this name. Each `${…}` stands for any text.
-fn may_expand_to(template: &str, name: &str) -> bool {
-    let template = folded(template);
-    let name = folded(name);
-    let mut parts = template.split("${");
-    let Some(mut rest) = name.strip_prefix(parts.next().unwrap_or_default()) else { return false };
-
-    let mut literals = Vec::from_iter(parts.map(|part| part.split_once('}').map_or("", |(_, literal)| literal)));
-    let last = literals.pop().unwrap_or_default();
-    for literal in literals {
-        let Some((_, after)) = rest.split_once(literal) else { return false };
-        rest = after;
-    }
-    rest.ends_with(last)
 }

@@ -1,4 +1,4 @@
-use super::cluster::{Cluster, Stored, User, stored_keys};
+use super::cluster::{Cluster, Stored, stored_keys};
 use super::document::{self, Document};
 use super::export::file_path;
 use super::files::{Declaration, Declared};
@@ -6,6 +6,7 @@ use super::object::{Kind, Object};
 use super::plan::Plan;
 use super::report::Report;
 use super::scope::Scope;
+use super::users::User;
 use super::{difference, order};
 use crate::cli::format::Format;
 use serde_json::{Value, json};

@@ -1,6 +1,6 @@
 //! How to reach the agent: the flags and environment variables of all client commands.
 
-use crate::cli::args::text;
+use crate::cli::args::selector;
 use clap::{Arg, ArgMatches, Command};
 use lictor_api::http::bridge::Connection;
 use lictor_base::boolean::parse_bool;
@@ -41,7 +41,7 @@ pub(crate) fn server_options(command: Command) -> Command {
 
 /// Adds the options of commands that query the servers but cannot use a stale response.
 pub(crate) fn leader_options(command: Command) -> Command {
-    options(command).arg(text("datacenter", "NAME", "Datacenter to query; the agent's own if not given"))
+    options(command).arg(selector("datacenter", "NAME", "Datacenter to query; the agent's own if not given"))
 }
 
 /// How to reach the agent, from flags and environment.
@@ -129,7 +129,7 @@ impl Options {
             options.servers = super::failover::servers(&env("LICTOR_SERVERS").unwrap_or_default(), &options.base);
         }
 
-        options.query.extend(given("datacenter").filter(|dc| !dc.is_empty()).map(|dc| ("dc", dc)));
+        options.query.extend(given("datacenter").map(|dc| ("dc", dc)));
         if stale {
             options.query.push(("stale", String::new()));
         }

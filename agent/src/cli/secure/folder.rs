@@ -6,7 +6,7 @@ use super::address::Address;
 use super::files::{self, CA, CERTIFICATE, CONFIG, KEY, PRIVATE, PUBLIC};
 use super::shared_port::SharedPort;
 use super::{certificates, handshake, quoted};
-use crate::cli::args::{required, text};
+use crate::cli::args::{required, selector, text};
 use crate::cli::tls::{authority_files, now, refused};
 use crate::cli::verb::CommandError;
 use clap::{Arg, ArgMatches};
@@ -77,7 +77,7 @@ pub(super) fn flag() -> Arg {
 }
 
 pub(super) fn datacenter_flag() -> Arg {
-    text("datacenter", "NAME", "A datacenter of secure add-datacenter; by default the primary")
+    selector("datacenter", "NAME", "A datacenter of secure add-datacenter; by default the primary")
 }
 
 impl Folder {

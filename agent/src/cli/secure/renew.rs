@@ -6,7 +6,7 @@ use super::init::merge;
 use super::outdated::{self, Change};
 use super::shared_port::{self, SharedPort};
 use super::{addresses, ca, operator, peers, secret};
-use crate::cli::args::{flag_value, is_on, text, texts};
+use crate::cli::args::{flag_value, is_on, selector, text, texts};
 use crate::cli::tls::{days, now, valid_days};
 use crate::cli::verb::{CommandError, Environment, Output};
 use base64::Engine as _;
@@ -26,7 +26,7 @@ pub(crate) fn arguments(command: Command) -> Command {
     command
         .args([
             texts("server", "ADDRESS", "Only this server; may be repeated"),
-            text("datacenter", "NAME", "Only the servers of this datacenter"),
+            selector("datacenter", "NAME", "Only the servers of this datacenter"),
             days("730").default_value(None).help("Validity period in days [default: as long as the CA]"),
             text(
                 "gossip-key",

@@ -188,6 +188,30 @@ async fn an_export_has_no_drift_and_pruning_spares_what_it_omits() {
     );
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_export_owns_neither_hidden_objects_nor_the_keys_beside_a_lock() {
+    let team = Team::new().await;
+    let root = &team.secure.root;
+    for name in ["shop-open", "shop-secret"] {
+        team.put("/v1/config", json!({"Kind": "service-defaults", "Name": name})).await;
+    }
+    let rules = r#"service_prefix "" { policy = "read" } service "shop-secret" { policy = "deny" }"#;
+    let token = team.secure.token("narrow", rules).await;
+    let export = Directory::new(&team.secure.cluster, "narrow");
+    assert_has(&export.run(&team.agent, &token, "export -owns=service-defaults/shop-*", 0), &["only the exported"]);
+    assert_has(&export.run(&team.agent, root, "apply -dry-run -prune", 0), &["0 changes"]);
+    export.remove("service-defaults/shop-open.json");
+    assert_has(&export.run(&team.agent, root, "apply -dry-run -prune", 2), &["shop-open"]);
+
+    let session = team.secure.admin_request("PUT", "/v1/session/create", json!({})).await;
+    let session: Value = serde_json::from_str(&session).unwrap();
+    team.put(&format!("/v1/kv/job/.lock?acquire={}", session["ID"].as_str().unwrap()), json!("")).await;
+    Directory::new(&team.secure.cluster, "alone").run(&team.agent, root, "export -keys=job/", 0);
+    team.put("/v1/kv/job/config/pool", json!(8)).await;
+    let beside = Directory::new(&team.secure.cluster, "beside");
+    assert_has(&beside.run(&team.agent, root, "export -keys=job/", 1), &["job/config/pool", "holds a lock"]);
+}
+
 #[tokio::test]
 async fn a_readers_preview_does_not_report_a_hidden_key_as_drift() {
     let cluster = Cluster::new();

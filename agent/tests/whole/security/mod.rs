@@ -4,6 +4,7 @@ mod access;
 mod advisories;
 mod audit;
 mod certificates;
+mod commands;
 #[cfg(target_os = "linux")]
 mod cost;
 mod credentials;
