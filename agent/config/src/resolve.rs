@@ -300,6 +300,7 @@ impl Settings<'_> {
         let either = |path, older| self.text(path).or_else(|| self.text(older));
         let ttl = self.duration("acl.token_ttl", self.duration("acl_ttl", SECOND * 30));
         let policy = either("acl.default_policy", "acl_default_policy");
+
         AclConfig {
             enabled: self.on("acl.enabled"),
             open: policy != Some("deny"),

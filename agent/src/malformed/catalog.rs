@@ -161,7 +161,7 @@ fn commands() -> Vec<Command> {
         Command::Restore(RestoreCommand::StageEdits {
             id: 6,
             number: 0,
-            edits: vec![Edit::DeleteKey("t".to_owned()), Edit::DeleteNode("N1".into())],
+            edits: vec![Edit::DeleteKey("t".to_owned()), Edit::DeleteNode("N1".into(), Vec::new())],
         }),
         Command::Restore(RestoreCommand::CommitEdits { id: 6, count: 1, base: Index(50) }),
     ]

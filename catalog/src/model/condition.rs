@@ -265,8 +265,8 @@ kinds! {
         "Change the stored value with `lictor operator autopilot set-config`. Or correct the configuration, and run `lictor reload`.";
     ServerOutdated "server-outdated" Warning "Server too old for its cluster"
         "A server does not support the cluster's [feature level](../servers.md#finish-or-hold-an-upgrade)."
-        "Upgrade that server, which is not promoted to voter until then. One of 0.3.0 or earlier gets no log and no \
-         vote: upgrade all servers to 0.4.0 first, or stop all servers and start them with this release.";
+        "Upgrade that server, which gets no log and no vote until then. From 0.3.0 or earlier, \
+         upgrade all servers to 0.4.0 first, or stop all servers and start them with this release.";
     AgentOutdated "agent-outdated" Warning "Agent too old"
         "A live client agent runs 0.3.0 or earlier, which these servers do not support."
         "Upgrade and restart the agents that are named. Until then, their look-ups and registrations may fail.";

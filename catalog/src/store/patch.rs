@@ -1,8 +1,8 @@
 //! Applies the edits by which a restore brings back a cluster's own data. `restore_edits` has planned them from one state of
 //! the store, the base, which the server has also saved. A row that was written since stays, so no write is lost.
 //!
-//! Edits are staged first, and no query sees them. The commit applies those of keys, config entries and queries at once.
-//! Those of external nodes cost more, so the leader applies any beyond [`NODE_EDITS_MAX`] in further entries.
+//! Edits are staged first, and no query sees them. The commit applies as many as one entry may, which for most restores is
+//! all. The leader applies the rest in further entries, so that no entry delays heartbeats or other writes for long.
 
 use super::apply::Change;
 use super::locks::Lock;
@@ -16,8 +16,10 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// Maximum number of edits of external nodes in one entry. It decides what an entry does, so it never changes.
-const NODE_EDITS_MAX: usize = 1000;
+/// Maximum cost of the edits in one entry. It decides what an entry does, so it never changes.
+const COST_MAX: usize = 200_000;
+/// The cost of an edit of an external node. Any other costs 1.
+const NODE_EDIT_COST: usize = 200;
 
 /// The write of one row. With `existed`, the base has a version of the row.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,12 +59,14 @@ pub enum Edit {
     },
     /// Has the base's version.
     DeleteCheck(Arc<Check>),
-    DeleteInstance(NodeName, ServiceId),
-    DeleteNode(NodeName),
+    /// With the base's checks of the instance.
+    DeleteInstance(NodeName, ServiceId, Vec<Arc<Check>>),
+    /// With the base's checks of the node itself.
+    DeleteNode(NodeName, Vec<Arc<Check>>),
 }
 
 impl Edit {
-    /// Its size in the log, in bytes.
+    /// The size in the log, in bytes.
     pub fn size(&self) -> usize {
         encode(Vec::new(), self).len()
     }
@@ -73,7 +77,7 @@ impl Edit {
             Self::PutNode { node, .. } => Some(&node.name),
             Self::PutInstance { instance, .. } => Some(&instance.node),
             Self::PutCheck { check, .. } | Self::DeleteCheck(check) => Some(&check.node),
-            Self::DeleteInstance(node, _) | Self::DeleteNode(node) => Some(node),
+            Self::DeleteInstance(node, ..) | Self::DeleteNode(node, _) => Some(node),
             _ => None,
         }
     }
@@ -87,15 +91,19 @@ pub(super) struct Patch {
     pub(super) count: u64,
     /// The log time of the last such step.
     pub(super) time_ms: u64,
-    /// The highest index of the base; 0 until the commit.
+    /// The highest index of the base.
     pub(super) base: Index,
-    /// Those that are not applied yet.
+    /// The index of the rows that the commit has written; 0 until then.
+    pub(super) commit: Index,
+    /// The number of keys whose edits were dropped for a newer write.
+    pub(super) spared_keys: u64,
+    /// The edits that are not applied yet.
     pub(super) edits: Vector<Edit>,
 }
 
 impl Patch {
     pub(super) const fn is_committed(&self) -> bool {
-        self.base.0 > 0
+        self.commit.0 > 0
     }
 
     /// Whether a row with this `modify_index`, or its absence, is what the base had.
@@ -111,15 +119,16 @@ impl Store {
         is_unfinished.then_some(Command::Restore(RestoreCommand::Continue))
     }
 
-    /// Whether the restore with this ID has applied all its edits.
-    pub fn has_finished_restore(&self, id: u64) -> bool {
-        self.patch.id != id || (self.patch.is_committed() && self.patch.edits.is_empty())
+    /// The number of keys that the restore with this ID has spared, because they were written after its base.
+    pub const fn spared_keys(&self, id: u64) -> u64 {
+        if self.patch.id == id { self.patch.spared_keys } else { 0 }
     }
 
     /// What these edits make of this store, which is their base.
     #[must_use]
     pub fn with_edits(&self, edits: &[Edit]) -> Self {
-        let patch = Patch { base: self.highest_index(), edits: edits.into(), ..Patch::default() };
+        let base = self.highest_index();
+        let patch = Patch { base, commit: Index(base.0 + 1), edits: edits.into(), ..Patch::default() };
         let mut store = Self { patch, ..self.clone() };
         while let Some(command) = store.restore_continuation() {
             let entry = Entry { time_ms: store.time_ms, id: 0, command };
@@ -157,6 +166,7 @@ impl Store {
         }
         if !self.patch.is_committed() {
             self.patch.base = base;
+            self.patch.commit = change.index;
             self.apply_edits(change);
         }
         Ok(())
@@ -164,16 +174,17 @@ impl Store {
 
     /// Applies the next edits of a committed restore.
     pub(super) fn apply_edits(&mut self, change: &mut Change) {
-        let mut node_edits = 0;
+        let mut cost = 0;
         while self.patch.is_committed()
-            && node_edits < NODE_EDITS_MAX
+            && cost < COST_MAX
             && let Some(edit) = self.patch.edits.pop_front()
         {
             let Some(node) = edit.node() else {
+                cost += 1;
                 self.apply_data_edit(&edit, change);
                 continue;
             };
-            node_edits += 1;
+            cost += NODE_EDIT_COST;
             // An agent may have taken the name.
             if self.node(node).is_none_or(|present| self.is_data(present)) {
                 self.apply_node_edit(&edit, &node.folded(), change);
@@ -192,6 +203,7 @@ impl Store {
                 self.put_key(saved.key, saved.value, saved.flags, lock, change);
             }
             Edit::DeleteKey(key) if self.is_key_unchanged(key, true) => self.remove_key(key, change),
+            Edit::PutKey { .. } | Edit::DeleteKey(_) => self.patch.spared_keys += 1,
             Edit::RaiseSequence(number) => self.kv.next_number = self.kv.next_number.max(*number),
             Edit::PutEntry { entry, existed }
                 if is_primary && self.is_entry_unchanged(entry.kind(), entry.name(), *existed) =>
@@ -249,19 +261,19 @@ impl Store {
                 _ => {}
             },
             Edit::DeleteCheck(base) => {
-                let present = self.check(node, &base.id).filter(|present| present.equals_except_output(base));
-                if present.is_some() && self.may_remove_checks(node, present.into_iter()) {
+                let is_unchanged = self.check(node, &base.id).is_some_and(|present| present.equals_except_output(base));
+                if is_unchanged && !self.checks_of_sessions(node).contains(&base.id.folded()) {
                     self.remove_check(node, &base.id.folded(), change);
                 }
             }
-            Edit::DeleteInstance(_, id) if self.is_instance_unchanged(node, id, true) => {
-                if self.may_remove_checks(node, self.checks.of_instance(node, &folded(id)).iter()) {
+            Edit::DeleteInstance(_, id, checks) if self.is_instance_unchanged(node, id, true) => {
+                if self.may_remove_checks(node, id, checks) {
                     self.remove_service(node, &folded(id), change);
                 }
             }
-            Edit::DeleteNode(_) if self.is_node_unchanged(node, true) => {
+            Edit::DeleteNode(_, checks) if self.is_node_unchanged(node, true) => {
                 let is_used = self.services_of(node).next().is_some() || self.sessions.of_node(node).next().is_some();
-                if !is_used && self.may_remove_checks(node, self.checks_of(node)) {
+                if !is_used && self.may_remove_checks(node, "", checks) {
                     self.remove_node(node, change);
                 }
             }
@@ -277,11 +289,16 @@ impl Store {
         self.patch.is_unchanged(self.service(node, id).map(|instance| instance.modify_index), existed)
     }
 
-    /// Whether none of these checks of a node is newer than the base, or needed by a session.
-    fn may_remove_checks<'a>(&self, node: &str, mut checks: impl Iterator<Item = &'a Arc<Check>>) -> bool {
+    /// Whether the checks of an instance, or of the node if `instance` is empty, are among the `base` ones apart from their
+    /// results, and no session needs them.
+    fn may_remove_checks(&self, node: &str, instance: &str, base: &[Arc<Check>]) -> bool {
         let needed = self.checks_of_sessions(node);
-        checks.all(|check| {
-            (check.create_index <= self.patch.base || check.is_verdict()) && !needed.contains(&check.id.folded())
-        })
+        let is_unchanged = |check: &Check| {
+            check.modify_index <= self.patch.base
+                || check.is_verdict()
+                || base.iter().any(|base| base.id == check.id && check.has_definition_of(base))
+        };
+        let checks = self.checks.of_instance(node, &folded(instance));
+        checks.iter().all(|check| is_unchanged(check) && !needed.contains(&check.id.folded()))
     }
 }

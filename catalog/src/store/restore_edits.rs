@@ -83,21 +83,26 @@ impl Store {
     /// The edits that bring back the data of a backup, or only one folder of its keys.
     pub fn restore_edits(&self, backup: &Self, folder: Option<&Folder>) -> RestoreEdits {
         let mut planner = Planner { today: self, backup, plan: RestoreEdits::default() };
-        planner.plan_keys(folder);
-        if folder.is_none() {
+        if folder.is_some() {
+            planner.plan_keys(folder);
+            return planner.plan;
+        }
+
+        // A bridge copies the queries and entries from Consul, and a secondary the entries from its primary.
+        if !(self.defers_to_consul() && self.connected_bridge().is_some()) {
             planner.plan_queries();
-            // A secondary's entries are copies of its primary's.
             if self.replication().is_none() {
                 planner.plan_entries();
             }
-            if self.bridge != self.connected_bridge() {
-                planner.plan.edits.push(Edit::DropStoppedBridge);
-            }
-
-            // These may take several entries, between which callers see the catalog. So the removals come last.
-            planner.plan_additions();
-            planner.plan_removals();
         }
+        if self.bridge != self.connected_bridge() {
+            planner.plan.edits.push(Edit::DropStoppedBridge);
+        }
+
+        // These may take several entries, between which callers see the catalog. So the removals come last.
+        planner.plan_keys(None);
+        planner.plan_additions();
+        planner.plan_removals();
         planner.plan
     }
 }
@@ -155,14 +160,17 @@ impl<'a> Planner<'a> {
     }
 
     fn plan_entries(&mut self) {
-        let rows = differences(self.today.mesh.entries.rows(), self.backup.mesh.entries.rows());
-        let entries = Vec::from_iter(rows.map(|(_, present, saved)| [present, saved].map(|row| Some(&row?.entry))));
-
-        let present = entries.iter().filter_map(|[present, _]| (*present)?.as_intentions()).flat_map(intentions);
+        let rows = Vec::from_iter(differences(self.today.mesh.entries.rows(), self.backup.mesh.entries.rows()));
+        // The denials that a restore has brought back go with its undoing.
+        let is_undo = self.backup.highest_index() == self.today.patch.base;
+        let present = rows.iter().filter_map(|(_, present, _)| *present);
+        let present = present.filter(|row| !(is_undo && row.modify_index == self.today.patch.commit));
+        let present = present.filter_map(|row| row.entry.as_intentions()).flat_map(intentions);
         let denials = Vec::from_iter(present.filter(|one| one.has_action("deny") && !one.has_effect_in(self.backup)));
         self.plan.kept_denials = denials.iter().map(|denial| denial.label()).collect();
 
-        for [present, saved] in entries {
+        for (_, present, saved) in rows {
+            let [present, saved] = [present, saved].map(|row| row.map(|row| &row.entry));
             let Some(either) = saved.or(present) else { continue };
             let entry = match either.as_intentions() {
                 Some(head) => self.with_denials(head, saved.is_some(), &denials),
@@ -278,7 +286,8 @@ impl<'a> Planner<'a> {
             if self.is_synced(&key.0[0]) {
                 self.plan.synced_nodes.insert(instance.node.to_string());
             } else if saved.is_none() && self.is_restored(&key.0[0]) {
-                self.plan.edits.push(Edit::DeleteInstance(instance.node.clone(), instance.id.clone()));
+                let checks = today.checks.of_instance(&key.0[0], &key.0[1]).to_vec();
+                self.plan.edits.push(Edit::DeleteInstance(instance.node.clone(), instance.id.clone(), checks));
             }
         }
 
@@ -288,7 +297,7 @@ impl<'a> Planner<'a> {
                 continue;
             }
             if backup.node(&name).is_none() {
-                self.plan.edits.push(Edit::DeleteNode(node.name.clone()));
+                self.plan.edits.push(Edit::DeleteNode(node.name.clone(), today.checks.of_instance(&name, "").to_vec()));
                 continue;
             }
             // Without a check that fails, its instance would be served.

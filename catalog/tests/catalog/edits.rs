@@ -194,8 +194,14 @@ fn writes_after_the_plan_stay() {
     server.delete("recreated");
     server.set("rewritten", "base", 0);
     server.register("extended", "db", of_db("first", Status::Passing));
+    for node in ["redefined", "failing"] {
+        server.register(node, "db", monitored("base:1", Status::Passing));
+    }
+    let id = server.0.index().0;
     let steps = steps(&server.0, server.0.restore_edits(&backup, None).edits);
 
+    server.register("redefined", "db", monitored("later:1", Status::Passing));
+    server.register("failing", "db", monitored("base:1", Status::Critical));
     for key in ["changed", "recreated", "rewritten", "added"] {
         server.set(key, "later", 0);
     }
@@ -219,6 +225,8 @@ fn writes_after_the_plan_stay() {
     assert_eq!(addresses, [Some("later:1"), None, Some("saved:1")]);
     assert_eq!(server.status("quiet", "monitored"), Some(Status::Critical));
     assert_eq!(server.status("extended", "second"), Some(Status::Passing));
+    assert_eq!(["redefined", "failing"].map(|node| server.0.node(node).is_some()), [true, false]);
+    assert_eq!(server.0.spared_keys(id), 4);
 }
 
 #[test]
@@ -291,6 +299,21 @@ fn newer_denials_keep_their_effect_and_deleted_intentions_return() {
     );
     assert_eq!(plan.kept_denials, ["thief => *", "billing => db"]);
     assert_eq!(plan.omitted_intentions, ["thief => cache"]);
+}
+
+#[test]
+fn undoing_a_restore_removes_the_denials_that_it_has_brought_back() {
+    let mut server = server();
+    server.put_intentions("db", &[("web", "deny")]);
+    let backup = server.0.to_backup();
+    server.put_intentions("db", &[("web", "allow"), ("thief", "deny")]);
+    let former = server.0.to_backup();
+
+    server.restore_edits(&backup, None);
+    assert_eq!(server.intentions(), ["deny web db", "deny thief db"]);
+    server.put_intentions("cache", &[("thief", "deny")]);
+    server.restore_edits(&former, None);
+    assert_eq!(server.intentions(), ["deny thief cache", "allow web db", "deny thief db"]);
 }
 
 #[test]
@@ -418,9 +441,9 @@ fn edits_have_a_pinned_format() {
         Edit::PutNode { node, existed: false },
         Edit::PutInstance { instance: Service::default().into(), existed: true, checks: vec![check.clone()] },
         Edit::PutCheck { check: check.clone(), base: Some(check.clone()) },
-        Edit::DeleteCheck(check),
-        Edit::DeleteInstance("node".into(), "db".into()),
-        Edit::DeleteNode("node".into()),
+        Edit::DeleteCheck(check.clone()),
+        Edit::DeleteInstance("node".into(), "db".into(), vec![check.clone()]),
+        Edit::DeleteNode("node".into(), vec![check]),
     ];
     let [stage, commit] = steps(&server.0, edits);
     [Command::Clock(1000), Command::Clock(2000), stage.clone()].into_iter().for_each(|command| server.apply(command));
@@ -431,8 +454,5 @@ fn edits_have_a_pinned_format() {
     let entries = commands.map(|command| Entry { time_ms: 1, id: 2, command }.encode().to_vec());
     let lines = entries.chain([server.0.chunks().flatten().collect()]).map(|bytes| crate::bytes::hex(&bytes) + "\n");
     let text = String::from_iter(lines);
-    if std::env::var_os("PIN").is_some() {
-        std::fs::write("tests/stored/edits.17.hex", &text).unwrap();
-    }
     assert_eq!(text, include_str!("../stored/edits.17.hex"));
 }

@@ -10,6 +10,7 @@ use uuid::Uuid;
 /// The body is a frame with a [`RestoreRequest`], and then the archive. The response is the client's [`Reply`](crate::call::Reply).
 pub const RESTORE: &str = "/restore";
 
+/// A restore with the token of the client.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct RestoreRequest {
     pub token: Secret,

@@ -438,7 +438,7 @@ impl Role {
         if !settled {
             self.leadership = None;
         } else if self.leadership.is_none() {
-            self.leadership = Some(Leadership::new(self.config.me, now));
+            self.leadership = Some(Leadership::new(self.config.me, self.needs_admission, now));
             self.next_pass = now;
             self.reconciler.restart(&self.servers, replica.store());
             self.update_brake(now);

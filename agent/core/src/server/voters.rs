@@ -77,8 +77,8 @@ impl VoterPlanner {
         self.level = level;
     }
 
-    pub(super) const fn set_admission(&mut self, is_needed: bool) {
-        self.needs_admission = is_needed;
+    pub(super) fn with_admission(self, needs_admission: bool) -> Self {
+        Self { needs_admission, ..self }
     }
 
     pub(super) fn admit(&mut self, server: Voter) {

@@ -29,7 +29,7 @@ const STEP: usize = 1 << 20;
 const TOKENS_TIMEOUT: Duration = Duration::from_secs(1);
 const TOKENS_POLL: Duration = Duration::from_millis(20);
 /// How long the leader may take for the edits that follow a commit.
-pub(super) const EDITS_TIMEOUT: Duration = Duration::from_mins(10);
+const EDITS_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// A restore that is done.
 #[derive(Debug)]
@@ -159,9 +159,12 @@ impl Origin {
         self.is_own || is_filtered || self.consul_datacenter.is_some() || saved_ms <= founded_ms
     }
 
-    /// Whether a whole restore into this store keeps its sessions.
-    pub(super) const fn keeps_locks(&self, today: &Store) -> bool {
-        self.is_own && today.feature_level() >= EDITS_LEVEL
+    /// Whether a whole restore keeps today's sessions. Under another CA they are those of a foreign backup, and this restore
+    /// undoes that one.
+    pub(super) fn keeps_locks(&self, backup: &Store, today: &Store) -> bool {
+        let roots = backup.authority().zip(today.authority());
+        let has_same_ca = roots.is_none_or(|(saved, present)| saved.trust_domain == present.trust_domain);
+        self.is_own && has_same_ca && today.feature_level() >= EDITS_LEVEL
     }
 
     /// The name of the backup's datacenter, if that is not `own`.
@@ -199,7 +202,7 @@ pub async fn restore<H: Host>(host: &H, store: &Store, origin: &Origin, token: &
     // Client agents of another datacenter cannot move to this one.
     let predecessors = if is_foreign { Vec::new() } else { origin.predecessors(host) };
     let last_step = |count| match predecessors.is_empty() {
-        _ if origin.keeps_locks(&former) => RestoreCommand::CommitKeepingLocks { id, count },
+        _ if origin.keeps_locks(store, &former) => RestoreCommand::CommitKeepingLocks { id, count },
         true => RestoreCommand::Commit { id, count },
         false => RestoreCommand::CommitAsSuccessor { id, count, predecessors },
     };
@@ -239,14 +242,15 @@ pub(super) fn steps(edits: Vec<Edit>) -> Vec<Vec<Edit>> {
     steps
 }
 
-/// Stages and commits the edits of the state with the highest index `base`, and waits until all are applied.
+/// Stages and commits the edits of the state with the highest index `base`, and waits until all are applied. Returns
+/// what an operator should know.
 pub(super) async fn commit_edits<H: Host>(
     host: &H,
     id: u64,
     steps: Vec<Vec<Edit>>,
     base: Index,
     token: &str,
-) -> Result<(), Reply> {
+) -> Result<Option<String>, Reply> {
     let submitter = Submitter::Token(token);
     let staged = async {
         let count = steps.len() as u64;
@@ -257,13 +261,17 @@ pub(super) async fn commit_edits<H: Host>(
     };
     finish(host, id, staged.await, submitter).await?;
 
-    // A follower may not have applied the commit yet. Without a leader, the next one applies the remaining edits.
-    let is_finished = confirmed_view(host, host.now() + CALL_TIMEOUT).await.is_ok()
-        && await_store(host, EDITS_TIMEOUT, |store| store.has_finished_restore(id)).await;
-    if !is_finished {
-        tracing::warn!("a restore is committed, and a leader has yet to confirm that it is complete");
+    // A follower may not have applied the commit yet.
+    if confirmed_view(host, host.now() + CALL_TIMEOUT).await.is_err() || !await_edits(host).await {
+        return Ok(Some("the restore is committed, and the next leader completes it if necessary".to_owned()));
     }
-    Ok(())
+    let spared = host.view().store.spared_keys(id);
+    Ok((spared > 0).then(|| format!("keys that were written during the restore keep those values: {spared}")))
+}
+
+/// Waits until no restore has edits left, and returns whether that is so.
+pub(super) async fn await_edits<H: Host>(host: &H) -> bool {
+    await_store(host, EDITS_TIMEOUT, |store| store.restore_continuation().is_none()).await
 }
 
 /// Applies the commit, unless staging has failed. A restore that fails is aborted.

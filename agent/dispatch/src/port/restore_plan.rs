@@ -7,7 +7,7 @@ use super::PortError;
 use super::restore::{self, Origin, Restored};
 use crate::authorize::authorize_backup;
 use crate::forward::{self, CALL_TIMEOUT, confirmed_view, with_retries};
-use crate::host::{Attempt, Host, Operation, await_store};
+use crate::host::{Attempt, Host, Operation};
 use lictor_api::call::{Reply, RestoreOptions};
 use lictor_api::http::wire::restore::RestoreSummary;
 use lictor_api::rpc::restore::RestoreTarget;
@@ -92,10 +92,9 @@ impl RestoreBase {
     async fn read_once<H: Host>(host: &H, token: &str) -> Result<Self, PortError> {
         let view = confirmed_view(host, host.now() + CALL_TIMEOUT).await?;
         authorize_backup(host, &view, token)?;
+        drop(view);
         // The rows that an earlier restore has yet to write would pass for newer writes.
-        if view.store.restore_continuation().is_some() {
-            await_store(host, restore::EDITS_TIMEOUT, |store| store.restore_continuation().is_none()).await;
-        }
+        restore::await_edits(host).await;
 
         let view = host.view();
         let store = &view.store;
@@ -185,7 +184,7 @@ pub struct RestorePlan {
 }
 
 impl RestorePlan {
-    /// Its time grows with the size of both stores.
+    /// The time for a plan grows with the size of both stores.
     pub fn new(
         base: &RestoreBase,
         backup: Store,
@@ -200,9 +199,9 @@ impl RestorePlan {
         }
 
         let mut warnings = Vec::new();
-        // The holders of locks notice the end of their sessions.
-        let keeps_locks = origin.is_own || options.folder.is_some();
-        let (restored, method) = if keeps_locks && !options.is_whole {
+        let is_whole = options.is_whole || !(origin.is_own || options.folder.is_some());
+        let keeps_locks = !is_whole || origin.keeps_locks(&backup, today);
+        let (restored, method) = if !is_whole {
             let plan = today.restore_edits(&backup, options.folder.as_ref());
             if options.folder.is_none() {
                 warnings = base.kept_state(&backup, &plan);
@@ -214,11 +213,11 @@ impl RestorePlan {
             };
             (restored, method)
         } else {
-            let restored =
-                if origin.keeps_locks(today) { today.replaced_keeping_locks(&backup) } else { backup.clone() };
+            let restored = if keeps_locks { today.replaced_keeping_locks(&backup) } else { backup.clone() };
             (restored, Method::Whole(backup, origin))
         };
 
+        // The holders of locks notice the end of their sessions.
         let locked = today.changed_folders_of_locks(&restored);
         if keeps_locks && !options.allows_locked_folders && !locked.is_empty() {
             let folders = locked.iter().map(|(folder, lock)| format!("{folder:?} has the lock {lock:?}"));
@@ -250,14 +249,15 @@ impl RestorePlan {
     /// The error is the response to the client.
     pub async fn run<H: Host>(self, host: &H, token: &str) -> Result<Restored, Reply> {
         let id = host.rng().number();
+        let mut warnings = self.warnings;
         match self.method {
-            Method::Edits(steps, base) => restore::commit_edits(host, id, steps, base, token).await?,
+            Method::Edits(steps, base) => warnings.extend(restore::commit_edits(host, id, steps, base, token).await?),
             Method::Data(store) => {
                 restore::commit(host, id, &store, token, |count| RestoreCommand::CommitData { id, count }).await?;
             }
             Method::Whole(backup, origin) => return restore::restore(host, &backup, &origin, token).await,
         }
-        Ok(Restored { id, warnings: self.warnings })
+        Ok(Restored { id, warnings })
     }
 }
 

@@ -192,7 +192,7 @@ async fn an_export_has_no_drift_and_pruning_spares_what_it_omits() {
 async fn an_export_owns_neither_hidden_objects_nor_the_keys_beside_a_lock() {
     let team = Team::new().await;
     let root = &team.secure.root;
-    for name in ["shop-open", "shop-secret"] {
+    for name in ["shop-open", "shop-other", "shop-secret"] {
         team.put("/v1/config", json!({"Kind": "service-defaults", "Name": name})).await;
     }
     let rules = r#"service_prefix "" { policy = "read" } service "shop-secret" { policy = "deny" }"#;

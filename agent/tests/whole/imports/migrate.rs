@@ -162,7 +162,7 @@ async fn a_move_is_checked_before_and_verified_afterwards() {
     assert!(code == 2 && ["moved/disk", "service-intentions/b", "a/b"].iter().all(|row| out.contains(row)), "{out}");
 
     assert_eq!(lictor(Some(&new), &["kv", "put", &root, "counter", "swordfish"]).0, 0);
-    assert_eq!(lictor(Some(&new), &["acl", "role", "delete", &root, "-name=operators"]).0, 0);
+    assert_eq!(lictor(Some(&new), &["acl", "role", "delete", &root, "-name=operators", "-in-use"]).0, 0);
     let (code, out, _) = verify(&root);
     assert!(code == 2 && out.contains("keys: \"counter\" differs in Value\n") && out.contains("\nroles: "), "{out}");
     let (code, _, err) = lictor(Some(&old), &["migrate", "verify", &from, &root]);

@@ -29,7 +29,9 @@ async fn an_update_keeps_the_identities_that_it_does_not_name() {
         ("-service-identity=other", [false, true]),
         ("-clear-identities", [false, false]),
     ] {
-        let token = manage(&secure, &["acl", "token", "update", &accessor, flag]);
+        let (_, token, _) =
+            lictor(secure.servers.first(), &["acl", "token", "update", "-token", &secure.root, &accessor, flag]);
+        assert!(token.starts_with("AccessorID"), "{flag}");
         assert_eq!(["shop", "web1"].map(|name| token.contains(name)), expected, "{flag}: {token}");
     }
 }

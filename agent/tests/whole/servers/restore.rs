@@ -100,7 +100,7 @@ async fn a_write_during_a_restore_stays_or_is_in_the_former_data() {
         command.args(arguments).env("CONSUL_HTTP_ADDR", format!("{}:8500", client.ip));
         let mut acknowledged = Vec::new();
         let writer = async {
-            for number in 0.. {
+            for number in 0..u64::MAX {
                 let key = format!("orders/{flag}/{number}/");
                 let (status, _) =
                     secure.send_request(&client, &secure.root, "PUT", &format!("/v1/kv/{key}"), json!(1)).await;
@@ -188,6 +188,8 @@ async fn the_backup_of_another_cluster_needs_a_flag_unless_it_is_older_than_this
     fs::rename(save(&staging), &older).unwrap();
     let mut production = Secure::new(1).await;
     manage(&production, &["kv", "put", "app/origin", "production"]);
+    let holder = lock(&production).await;
+    lock(&staging).await;
     let newer = save(&staging);
     production.servers[0].kill();
     production.servers[0].start();
@@ -201,10 +203,17 @@ async fn the_backup_of_another_cluster_needs_a_flag_unless_it_is_older_than_this
     assert!(!restore(&production, server, &["-dry-run", &older]).1.contains("refused"));
     assert_eq!(manage(&production, &["kv", "get", "app/origin"]), "production\n");
 
-    assert_eq!(restore(&production, server, &["-whole", &newer]).0, 0);
+    let (_, output) = restore(&production, server, &["-whole", &newer]);
     let read =
         async || production.send_request(server, &staging.root, "GET", "/v1/kv/app/origin?raw", Value::Null).await.1;
     assert_eq!(read().await, "staging");
+
+    assert_eq!(restore(&staging, server, &undo_arguments(&output)).0, 0, "{output}");
+    until("the former lock", async || {
+        let (_, key) = production.send_request(server, &production.root, "GET", "/v1/kv/leader", Value::Null).await;
+        key.contains(&holder).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -35,10 +35,10 @@ pub(super) struct Leadership {
 }
 
 impl Leadership {
-    pub(super) fn new(me: Uuid, now: Instant) -> Self {
+    pub(super) fn new(me: Uuid, needs_admission: bool, now: Instant) -> Self {
         Self {
             reports: Reports::default(),
-            electorate: VoterPlanner::for_leader(me),
+            electorate: VoterPlanner::for_leader(me).with_admission(needs_admission),
             last_proposed: Index(0),
             last_expiry: Index(0),
             next_sweep: now + SWEEP_INTERVAL,
@@ -106,7 +106,6 @@ impl Role {
         let voters = status.members.voters.iter().map(|voter| voter.engine);
 
         electorate.set_level(replica.store().feature_level());
-        electorate.set_admission(self.needs_admission);
         electorate.set_exempt(voters.filter(|engine| replica.is_responsive(*engine, now)).collect());
         let Some(target) = electorate.plan(now, &status.members, &self.servers, cluster, datacenter, &progress) else {
             return electorate.has_failed_voter().then_some(SHORT_PASS_INTERVAL);

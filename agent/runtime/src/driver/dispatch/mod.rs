@@ -1,5 +1,8 @@
 //! The entry to the request path. The listeners pass requests to the [`Dispatcher`], which runs `lictor_dispatch::dispatch` with
-//! itself as the `Host`.
+//! itself as the `Host`. It does the I/O of a request, and leaves the decisions to that crate.
+//!
+//! `host` has that interface. `backup` and `restore` stream archives, and `former_data` saves what a restore replaces.
+//! This file has the state that they share, and the steps before and after each request.
 
 mod backup;
 mod former_data;

@@ -140,8 +140,8 @@ impl Dispatcher {
             match self.supersede_former_data(restored.id, earlier).await {
                 Ok(exact) => file = Some(exact),
                 Err(error) => warnings.push(format!(
-                    "the former data lacks the writes during the restore, since {error}. Each other server has saved \
-                     them in its directory before-restore"
+                    "the former data lacks the writes during the restore, since {error}. Look for them in \
+                     the directory before-restore of the other servers"
                 )),
             }
         }

@@ -30,6 +30,7 @@ const DISRUPTIVE: &[&str] = &[
     "deleteOperatorRaftPeer",
     "putOperatorRaftRecover",
     "putSnapshot",
+    "putSnapshotRestore",
     "putAgentForceLeaveByNode",
     "putAgentJoinByAddress",
 ];
