@@ -139,7 +139,7 @@ impl Origin {
 
     /// Finds out whether the backup is the target's own.
     pub(super) fn compared_with(self, backup: &Store, target: &RestoreTarget) -> Self {
-        let is_listed = |id: &Uuid| has_cluster(target, *id);
+        let is_listed = |id: &Uuid| has_cluster(&target.clusters, *id);
         // A rebuilt cluster may have the same servers, but has another CA.
         let has_same_ca = backup.authority().is_some_and(|root| target.trust_domain == Some(root.trust_domain));
         let is_own = match self.source.cluster {
@@ -155,16 +155,18 @@ impl Origin {
     pub(super) fn is_expected(&self, backup: &Store, target: &RestoreTarget, founded_ms: u64) -> bool {
         // Backups of earlier releases have only the date of their last write.
         let saved_ms = self.source.saved_ms.unwrap_or_else(|| backup.clock().saturating_add(backup.time_ms()));
-        let is_filtered = self.source.filtered_cluster.is_some_and(|cluster| has_cluster(target, cluster));
-        self.is_own || is_filtered || self.consul_datacenter.is_some() || saved_ms <= founded_ms
+        let is_filtered = self.source.filtered_cluster.is_some_and(|cluster| has_cluster(&target.clusters, cluster));
+        // A cluster stays listed as a predecessor when the restore of its backup is undone, but its CA goes.
+        let is_undone = self.source.cluster.is_some_and(|cluster| has_cluster(&target.clusters[1..], cluster))
+            && has_other_ca(backup, target.trust_domain);
+        (self.is_own && !is_undone) || is_filtered || self.consul_datacenter.is_some() || saved_ms <= founded_ms
     }
 
     /// Whether a whole restore keeps today's sessions. Under another CA they are those of a foreign backup, and this restore
     /// undoes that one.
     pub(super) fn keeps_locks(&self, backup: &Store, today: &Store) -> bool {
-        let roots = backup.authority().zip(today.authority());
-        let has_same_ca = roots.is_none_or(|(saved, present)| saved.trust_domain == present.trust_domain);
-        self.is_own && has_same_ca && today.feature_level() >= EDITS_LEVEL
+        let trust_domain = today.authority().map(|root| root.trust_domain);
+        self.is_own && !has_other_ca(backup, trust_domain) && today.feature_level() >= EDITS_LEVEL
     }
 
     /// The name of the backup's datacenter, if that is not `own`.
@@ -187,8 +189,13 @@ impl Origin {
     }
 }
 
-fn has_cluster(target: &RestoreTarget, id: Uuid) -> bool {
-    target.clusters.iter().any(|cluster| Lineage::of(*cluster) == Lineage::of(id))
+fn has_cluster(clusters: &[Uuid], id: Uuid) -> bool {
+    clusters.iter().any(|cluster| Lineage::of(*cluster) == Lineage::of(id))
+}
+
+/// Whether a backup has a CA, and it is another than the cluster's, which has this trust domain.
+fn has_other_ca(backup: &Store, trust_domain: Option<Uuid>) -> bool {
+    backup.authority().zip(trust_domain).is_some_and(|(saved, present)| saved.trust_domain != present)
 }
 
 /// Restores `store` whole with the permissions of `token`. The error is the response to the client.

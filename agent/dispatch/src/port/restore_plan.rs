@@ -41,8 +41,9 @@ pub enum RestoreRefusal {
     )]
     FolderOfOtherCluster,
     #[error(
-        "keys would change beside a held lock, whose holder would not notice that: {0}. Restore another folder alone with \
-         -folder (?folder), or stop those programs first. To change the keys anyway, add -beside-locks (?beside-locks)"
+        "keys would change beside a held lock, whose holder would not notice that: {0}. Stop those programs first, or \
+         limit the restore to a folder elsewhere with -folder (?folder). If they do not use the keys that -dry-run counts, \
+         add -beside-locks (?beside-locks)"
     )]
     LockedFolders(String),
     #[error(

@@ -46,7 +46,7 @@ enum ExportError {
     HiddenKeys(String),
     #[error(
         "Nothing was exported, because a program holds a lock in the folder of {0}. The export would omit that key, and a \
-         later pruning would delete it. Wait until the lock is released, or export longer prefixes"
+         later pruning would delete it. Wait until the lock is released, or export other folders"
     )]
     LockedFolder(String),
 }

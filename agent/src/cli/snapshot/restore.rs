@@ -118,6 +118,10 @@ fn upload(
     progress.finish();
     response.map_err(|error| match error {
         ClientError::Status { status: 404, .. } if is_limited => CommandError::refused(AGENT_TOO_OLD),
+        ClientError::Broken { address, cause } => CommandError::Refused(format!(
+            "Error restoring snapshot: the connection to {address} broke off ({cause}), so the outcome is unknown. Repeat \
+             the command with -dry-run to see what is left to change"
+        )),
         error => CommandError::context("Error restoring snapshot")(error),
     })
 }

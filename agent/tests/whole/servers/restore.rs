@@ -214,6 +214,7 @@ async fn the_backup_of_another_cluster_needs_a_flag_unless_it_is_older_than_this
         key.contains(&holder).then_some(())
     })
     .await;
+    assert!(restore(&production, server, &[&newer]).1.contains("another cluster"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
