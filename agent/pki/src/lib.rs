@@ -19,6 +19,7 @@ mod secp521r1;
 mod trust;
 mod uri;
 mod verifier;
+mod x25519mlkem768;
 
 pub use error::{describe, explain, tls_error};
 pub use issuer::{IssueError, Issuer, subject_key_id};

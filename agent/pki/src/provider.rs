@@ -1,6 +1,6 @@
-//! ring's provider for rustls, extended by the curve and the pairs of curve and hash that it lacks.
+//! ring's provider for rustls, extended by the key exchanges and the pairs of curve and hash that it lacks.
 
-use crate::{PrivateKey, secp521r1};
+use crate::{PrivateKey, secp521r1, x25519mlkem768};
 use p256::ecdsa::signature::hazmat::PrehashVerifier as _;
 use ring::digest;
 use rustls::SignatureScheme;
@@ -13,17 +13,17 @@ use webpki::ring as builtin;
 
 /// The cryptography of every TLS connection.
 pub fn provider() -> CryptoProvider {
-    #[expect(deprecated, reason = "ring has no post-quantum key exchange, but aws-lc takes minutes to build")]
+    #[expect(deprecated, reason = "it lacks a post-quantum key exchange, which is added here")]
     let provider = rustls::crypto::ring::default_provider();
-    // A client begins with the first. P-384 would make each HTTPS check several times as costly.
-    let kx_groups = vec![X25519, SECP256R1, SECP384R1, &secp521r1::Group];
+    // A client sends shares for the first two. P-384 would make each HTTPS check several times as costly.
+    let kx_groups = vec![&x25519mlkem768::Group, X25519, SECP256R1, SECP384R1, &secp521r1::Group];
     CryptoProvider { kx_groups, signature_verification_algorithms: ALGORITHMS, key_provider: &Keys, ..provider }
 }
 
-/// [`provider`] for connections to agents and mesh proxies. A server of rustls chooses the slow P-384 whenever the client
-/// has it, which a fleet that returns from an outage cannot afford.
+/// [`provider`] for connections to agents and mesh proxies. A server of rustls without the hybrid chooses the slow P-384
+/// whenever the client has it, which a fleet that returns from an outage cannot afford.
 pub fn peer_provider() -> CryptoProvider {
-    CryptoProvider { kx_groups: vec![X25519, SECP256R1], ..provider() }
+    CryptoProvider { kx_groups: vec![&x25519mlkem768::Group, X25519, SECP256R1], ..provider() }
 }
 
 /// Makes [`provider`] the default of the process, unless there is one. reqwest cannot build a client without a default.

@@ -462,7 +462,10 @@ mod tests {
         }
         assert_eq!(server.peer_certificates().map(<[_]>::len), Some(1));
         assert_eq!(client.peer_certificates().map(<[_]>::len), Some(1));
-        assert_eq!(client.negotiated_key_exchange_group().map(|group| group.name()), Some(rustls::NamedGroup::X25519));
+        assert_eq!(
+            client.negotiated_key_exchange_group().map(|group| group.name()),
+            Some(rustls::NamedGroup::X25519MLKEM768)
+        );
     }
 
     #[derive(Debug)]

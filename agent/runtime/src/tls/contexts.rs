@@ -1,5 +1,6 @@
 //! Builds rustls's acceptors and connectors from the settings and certificates.
 
+use super::acceptor::Acceptor;
 use super::cluster::ClusterTrust;
 use super::files::{OwnCertificate, PortFiles, TlsError, expires_soon};
 use super::server_cas::ServerCas;
@@ -9,7 +10,8 @@ use lictor_api::http::wire::rfc3339;
 use lictor_config::{ListenerTls, TlsConfig};
 use lictor_dispatch::port::Peer;
 use lictor_pki::{ClientTrust, ServerTrust, TrustStore, verify_name};
-use rustls::crypto::CryptoProvider;
+use rustls::client::{KeyShareSelection, KeyShareSelector, PostQuantumAndClassical};
+use rustls::crypto::{CryptoProvider, SupportedKxGroup};
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::SingleCertAndKey;
@@ -17,16 +19,16 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{CipherSuite, ClientConfig, Error, ServerConfig, SupportedProtocolVersion};
 use std::path::PathBuf;
 use std::sync::Arc;
-use tokio_rustls::{TlsAcceptor, TlsConnector};
+use tokio_rustls::TlsConnector;
 
 pub(super) type ClientVerifier = Arc<dyn ClientCertVerifier>;
 
 /// The acceptors and connectors in use. A reload replaces them all at once.
 pub(super) struct TlsContexts {
     /// `None` without a certificate.
-    pub(super) https: Option<TlsAcceptor>,
-    pub(super) rpc: Option<TlsAcceptor>,
-    pub(super) grpc: Option<TlsAcceptor>,
+    pub(super) https: Option<Acceptor>,
+    pub(super) rpc: Option<Acceptor>,
+    pub(super) grpc: Option<Acceptor>,
     /// `None`: without TLS.
     pub(super) connectors: Option<ServerConnectors>,
     /// `None` without `verify_incoming`.
@@ -228,25 +230,21 @@ impl TlsMaterial {
         verify_name(self.rpc.own.as_ref()?.key.cert.first()?, &name).is_ok().then_some(name)
     }
 
-    fn https(&self, clients: Option<ClientVerifier>) -> Result<Option<TlsAcceptor>, TlsError> {
+    fn https(&self, clients: Option<ClientVerifier>) -> Result<Option<Acceptor>, TlsError> {
         let Some(own) = self.own(&self.https) else { return Ok(None) };
-        let mut server = server(&self.config.https, own, clients)?;
         // The last one is DNS (RFC 7858), which has a port of its own.
-        server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec(), b"dot".to_vec()];
-        Ok(Some(TlsAcceptor::from(Arc::new(server))))
+        acceptor(&self.config.https, own, clients, &["h2", "http/1.1", "dot"]).map(Some)
     }
 
-    fn grpc(&self, clients: Option<ClientVerifier>) -> Result<Option<TlsAcceptor>, TlsError> {
+    fn grpc(&self, clients: Option<ClientVerifier>) -> Result<Option<Acceptor>, TlsError> {
         let Some((port_config, files)) = &self.grpc else { return Ok(None) };
         let Some(own) = self.own(files) else { return Ok(None) };
-        let mut server = server(port_config, own, clients)?;
-        server.alpn_protocols = vec![b"h2".to_vec()];
-        Ok(Some(TlsAcceptor::from(Arc::new(server))))
+        acceptor(port_config, own, clients, &["h2"]).map(Some)
     }
 
-    fn rpc(&self, clients: Option<ClientVerifier>) -> Result<Option<TlsAcceptor>, TlsError> {
+    fn rpc(&self, clients: Option<ClientVerifier>) -> Result<Option<Acceptor>, TlsError> {
         let Some(own) = self.own(&self.rpc) else { return Ok(None) };
-        Ok(Some(TlsAcceptor::from(Arc::new(server(&self.config.rpc, own, clients)?))))
+        acceptor(&self.config.rpc, own, clients, &[]).map(Some)
     }
 
     fn connectors(&self, verify_name: bool) -> Result<Option<ServerConnectors>, TlsError> {
@@ -256,7 +254,7 @@ impl TlsMaterial {
             return Ok(None);
         }
 
-        let provider = restricted(lictor_pki::peer_provider(), port_config);
+        let provider = Arc::new(restricted(lictor_pki::peer_provider(), port_config));
         let client = |verified| {
             let verifier = Arc::new(match (verified, verify_name) {
                 (true, true) => ServerTrust::Named(TrustStore::new(&self.server_authorities())),
@@ -268,12 +266,28 @@ impl TlsMaterial {
             Ok(builder.dangerous().with_custom_certificate_verifier(verifier))
         };
 
-        let for_enrolment = TlsConnector::from(Arc::new(client(true)?.with_no_client_auth()));
-        let with_certificate = TlsConnector::from(Arc::new(match self.as_client().1 {
+        let for_enrolment = connector(client(true)?.with_no_client_auth());
+        let with_certificate = connector(match self.as_client().1 {
             Some(own) => client(required)?.with_client_cert_resolver(own),
             None => client(required)?.with_no_client_auth(),
-        }));
+        });
         Ok(Some(ServerConnectors { with_certificate, for_enrolment, required }))
+    }
+}
+
+pub(super) fn connector(mut config: ClientConfig) -> TlsConnector {
+    config.kx_selector = &BothKeyShares;
+    TlsConnector::from(Arc::new(config))
+}
+
+/// By default, rustls sends only the share that a server of the same name has last chosen. All servers have one name,
+/// and those of different releases choose differently.
+#[derive(Debug)]
+struct BothKeyShares;
+
+impl KeyShareSelector for BothKeyShares {
+    fn select_key_shares(&self, _hint: Option<usize>, groups: &[&'static dyn SupportedKxGroup]) -> KeyShareSelection {
+        PostQuantumAndClassical.select_key_shares(None, groups)
     }
 }
 
@@ -308,19 +322,25 @@ fn client_verifier<'a>(
     Ok(Some(Arc::new(ClientTrust { store, optional })))
 }
 
-fn server(
+/// `protocols` are offered by ALPN.
+fn acceptor(
     port_config: &ListenerTls,
     own: &OwnCertificate,
     clients: Option<ClientVerifier>,
-) -> Result<ServerConfig, TlsError> {
-    let builder = ServerConfig::builder_with_provider(restricted(lictor_pki::provider(), port_config))
-        .with_protocol_versions(&versions(port_config));
-    let builder = builder.map_err(unusable(port_config))?;
-    let builder = match clients {
-        Some(clients) => builder.with_client_cert_verifier(clients),
-        None => builder.with_no_client_auth(),
-    };
-    Ok(builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&own.key)))))
+    protocols: &[&str],
+) -> Result<Acceptor, TlsError> {
+    Acceptor::new(restricted(lictor_pki::provider(), port_config), |provider| {
+        let builder = ServerConfig::builder_with_provider(provider).with_protocol_versions(&versions(port_config));
+        let builder = builder.map_err(unusable(port_config))?;
+        let builder = match &clients {
+            Some(clients) => builder.with_client_cert_verifier(Arc::clone(clients)),
+            None => builder.with_no_client_auth(),
+        };
+
+        let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&own.key))));
+        config.alpn_protocols = protocols.iter().map(|protocol| protocol.as_bytes().to_vec()).collect();
+        Ok(config)
+    })
 }
 
 fn versions(port_config: &ListenerTls) -> Vec<&'static SupportedProtocolVersion> {
@@ -328,11 +348,11 @@ fn versions(port_config: &ListenerTls) -> Vec<&'static SupportedProtocolVersion>
 }
 
 /// The cipher suites that are allowed. Those of TLS 1.3 always are.
-fn restricted(mut provider: CryptoProvider, port_config: &ListenerTls) -> Arc<CryptoProvider> {
+fn restricted(mut provider: CryptoProvider, port_config: &ListenerTls) -> CryptoProvider {
     let is_allowed =
         |suite: CipherSuite| suite.as_str().is_some_and(|name| port_config.ciphers.iter().any(|cipher| cipher == name));
     if !port_config.ciphers.is_empty() {
         provider.cipher_suites.retain(|suite| suite.tls13().is_some() || is_allowed(suite.suite()));
     }
-    Arc::new(provider)
+    provider
 }

@@ -4,17 +4,19 @@
 //! configuration names are read again at each reload. New connections get the new certificates, and open ones continue
 //! while their client is trusted. If a file cannot be used, the last good certificates stay.
 //!
-//! `files` reads and checks the files, and `contexts` builds rustls's acceptors and connectors from them. `cluster`
+//! `files` reads and checks the files, and `contexts` builds each `acceptor` and connector from them. `cluster`
 //! verifies clients of the server port when the cluster's own CA signs for agents, and `server_cas` holds the CAs that
 //! an invited agent has from the servers. `session` keeps a connection from outliving the certificate that opened it.
 //! Certificates are not requested or renewed here, but in `background::enrol`.
 
+mod acceptor;
 mod cluster;
 mod contexts;
 mod files;
 mod server_cas;
 pub(super) mod session;
 
+pub use acceptor::Acceptor;
 pub use files::{TlsError, files_below, identity};
 pub use server_cas::ServerCas;
 
@@ -45,7 +47,6 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 /// The first byte of every TLS connection (RFC 8446 §5.1). No request in plain text begins with it.
@@ -418,15 +419,13 @@ pub(crate) async fn begins_tls(stream: &TcpStream) -> Option<bool> {
 }
 
 /// Begins TLS as a server. If that fails, the client learns why.
-async fn accept_handshake(
-    acceptor: &TlsAcceptor,
-    stream: TcpStream,
-    limit: Duration,
-) -> io::Result<TlsStream<TcpStream>> {
-    match timeout(limit, acceptor.accept(stream).into_fallible()).await {
+async fn accept_handshake(acceptor: &Acceptor, stream: TcpStream, limit: Duration) -> io::Result<TlsStream<TcpStream>> {
+    match timeout(limit, acceptor.accept(stream)).await {
         Ok(Ok(stream)) => Ok(stream),
         Ok(Err((error, stream))) => {
-            linger::close(stream).await;
+            if let Some(stream) = stream {
+                linger::close(stream).await;
+            }
             Err(error)
         }
         Err(_late) => Err(io::ErrorKind::TimedOut.into()),

@@ -3,6 +3,7 @@
 use super::stream::Stream;
 use arc_swap::ArcSwapOption;
 use lictor_pki::{ClientTrust, KeyError, PrivateKey, ServerTrust, TrustStore, certificates};
+use lictor_runtime::tls::Acceptor;
 use percent_encoding::percent_decode_str;
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
@@ -16,7 +17,7 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use tokio::net::TcpStream;
-use tokio_rustls::{TlsAcceptor, TlsConnector};
+use tokio_rustls::TlsConnector;
 use x509_parser::extensions::GeneralName;
 
 /// A service, as its certificate names it.
@@ -74,13 +75,13 @@ impl Parameters {
     }
 
     /// Without any suite, rustls refuses to build a configuration.
-    fn restrict(&self, mut provider: CryptoProvider) -> (Arc<CryptoProvider>, Vec<&'static SupportedProtocolVersion>) {
+    fn restrict(&self, mut provider: CryptoProvider) -> (CryptoProvider, Vec<&'static SupportedProtocolVersion>) {
         provider.cipher_suites.retain(|suite| self.allows(*suite));
         let has_suite = |version: &&SupportedProtocolVersion| {
             provider.cipher_suites.iter().any(|suite| suite.version() == *version)
         };
         let versions = rustls::ALL_VERSIONS.iter().copied().filter(has_suite).collect();
-        (Arc::new(provider), versions)
+        (provider, versions)
     }
 }
 
@@ -109,7 +110,7 @@ struct Configs {
     /// `None` if the parameters allow nothing that is implemented.
     client: Option<TlsConnector>,
     /// Without and with ALPN for HTTP.
-    servers: Option<[TlsAcceptor; 2]>,
+    servers: Option<[Acceptor; 2]>,
 }
 
 /// The current certificate and roots. A change applies to new connections.
@@ -124,26 +125,30 @@ impl Credentials {
         let leaf = Arc::new(SingleCertAndKey::from(leaf));
 
         let (provider, versions) = material.outgoing.restrict(lictor_pki::peer_provider());
-        let client =
-            ClientConfig::builder_with_provider(provider).with_protocol_versions(&versions).ok().map(|builder| {
+        let client = ClientConfig::builder_with_provider(provider.into()).with_protocol_versions(&versions).ok().map(
+            |builder| {
                 let verifier = Arc::new(ServerTrust::AnyName(store.clone()));
                 let builder = builder.dangerous().with_custom_certificate_verifier(verifier);
                 let mut config = builder.with_client_cert_resolver(leaf.clone());
                 config.resumption = Resumption::disabled();
                 TlsConnector::from(Arc::new(config))
-            });
+            },
+        );
 
         let (provider, versions) = material.incoming.restrict(lictor_pki::provider());
-        let servers =
-            ServerConfig::builder_with_provider(provider).with_protocol_versions(&versions).ok().map(|builder| {
-                let builder = builder.with_client_cert_verifier(Arc::new(ClientTrust { store, optional: false }));
-                let mut tcp = builder.with_cert_resolver(leaf);
-                tcp.session_storage = Arc::new(NoServerSessionStorage {});
-                tcp.send_tls13_tickets = 0;
-                let mut http = tcp.clone();
-                http.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-                [tcp, http].map(|config| TlsAcceptor::from(Arc::new(config)))
-            });
+        let verifier = Arc::new(ClientTrust { store, optional: false });
+        let acceptor = |protocols: &[&str]| {
+            Acceptor::new(provider.clone(), |provider| {
+                let builder = ServerConfig::builder_with_provider(provider).with_protocol_versions(&versions)?;
+                let mut config = builder.with_client_cert_verifier(verifier.clone()).with_cert_resolver(leaf.clone());
+                config.session_storage = Arc::new(NoServerSessionStorage {});
+                config.send_tls13_tickets = 0;
+                config.alpn_protocols = protocols.iter().map(|protocol| protocol.as_bytes().to_vec()).collect();
+                Ok::<_, rustls::Error>(config)
+            })
+        };
+        let servers = acceptor(&[]).ok().zip(acceptor(lictor_pki::client::HTTP).ok()).map(Into::into);
+
         self.0.store(Some(Arc::new(Configs { trust_domain: material.trust_domain.clone(), client, servers })));
         Ok(())
     }
@@ -156,7 +161,7 @@ impl Credentials {
     pub(crate) async fn accept(&self, socket: TcpStream, is_http: bool) -> io::Result<(Stream, Identity)> {
         let configs = self.configs()?;
         let servers = configs.servers.as_ref().ok_or_else(|| unsupported("Incoming"))?;
-        let stream = servers[usize::from(is_http)].accept(socket).await?;
+        let stream = servers[usize::from(is_http)].accept(socket).await.map_err(|(error, _)| error)?;
         let identity = Identity::of(stream.get_ref().1, &configs.trust_domain)?;
         Ok((Stream::tls(stream), identity))
     }

@@ -240,3 +240,31 @@ async fn a_server_that_dies_during_the_handshake_is_unreachable_and_not_misconfi
         assert_eq!(matches!(result.err().unwrap(), lictor_runtime::tls::ConnectError::Unreachable(_)), dies);
     }
 }
+
+/// Two programs of lictor would agree on a wrong order of bytes.
+#[tokio::test]
+#[ignore = "needs Go: install it, and pass --ignored"]
+async fn the_hybrid_key_exchange_agrees_with_that_of_go_as_client_and_server() {
+    let cluster = Cluster::new();
+    let [source, program, pem] = ["relay.go", "relay", "own.pem"].map(|name| cluster.dir.join(name));
+    write(&source, include_str!("hybrid_relay.go"));
+    assert!(Command::new("go").args(["build", "-o"]).args([&program, &source]).status().expect("Go runs").success());
+
+    let ip = cluster.ip(1);
+    let key = rcgen::KeyPair::generate().unwrap();
+    let certificate = rcgen::CertificateParams::new([ip.to_string()]).unwrap().self_signed(&key).unwrap();
+    let block =
+        |label, der| format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", data_encoding::BASE64.encode(der));
+    write(&pem, &(block("CERTIFICATE", certificate.der()) + &block("PRIVATE KEY", key.serialized_der())));
+    let settings =
+        format!("-hcl=ports {{ https = 8501 }} tls {{ https {{ cert_file = {pem:?} key_file = {pem:?} }} }}");
+    let agent = cluster.agent(1, "dev", &["-dev", &settings]);
+    cluster.up(&agent).await;
+
+    let mut relay = tokio::process::Command::new(program);
+    let _relay = relay.args([format!("{ip}:9501"), format!("{ip}:8501")]).arg(&pem).kill_on_drop(true).spawn().unwrap();
+    until("the relay", async || tokio::net::TcpStream::connect((ip, 9501)).await.ok()).await;
+    let flags = [format!("-http-addr=https://{ip}:9501"), format!("-ca-file={}", pem.display())];
+    let (code, _, error) = lictor(None, &["members", &flags[0], &flags[1]]);
+    assert_eq!(code, 0, "{error}");
+}
