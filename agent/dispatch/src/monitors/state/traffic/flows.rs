@@ -1,7 +1,7 @@
 //! Adds up the reports of sidecars by caller and target, and moves the calls that proxies have denied to their callers.
 
 use super::StoredReport;
-use lictor_api::http::traffic::TargetCalls;
+use lictor_api::http::traffic::{TargetCalls, TrafficReport};
 use lictor_api::http::wire::traffic::{CallRates, target_name};
 use lictor_base::metrics::BOUNDS;
 use std::collections::BTreeMap;
@@ -12,11 +12,14 @@ const DENIED: &str = "denied by an intention";
 const CALLS_MIN: u64 = 10;
 
 /// A caller: its service, or the node of a sidecar without one.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Source<T = String> {
     Service(T),
     Node(T),
 }
+
+/// The source, service, subset and datacenter of a flow.
+type Key<'a> = (Source<&'a str>, &'a str, &'a str, &'a str);
 
 /// The calls from one caller to one target.
 #[derive(Debug)]
@@ -42,8 +45,8 @@ pub(crate) struct Flow {
     pub(crate) failed_at: String,
     /// The rates of failures and of 4xx at the sidecar that has reported the last failure.
     failure_weight: (f64, f64),
-    /// By address.
-    pub(crate) instances: BTreeMap<String, Averages>,
+    /// Sorted by address. Most flows have few, for which a map's first node would be too large.
+    pub(crate) instances: Vec<(String, Averages)>,
 }
 
 /// The sums of the moving averages that callers have reported for one instance.
@@ -82,9 +85,9 @@ struct Denials {
 }
 
 impl Flow {
-    fn new(source: &Source<&str>, service: &str, subset: &str, datacenter: &str) -> Self {
+    fn new((source, service, subset, datacenter): Key<'_>) -> Self {
         Self {
-            source: match *source {
+            source: match source {
                 Source::Service(name) => Source::Service(name.to_owned()),
                 Source::Node(name) => Source::Node(name.to_owned()),
             },
@@ -103,12 +106,20 @@ impl Flow {
             last_failure: String::new(),
             failed_at: String::new(),
             failure_weight: (0.0, 0.0),
-            instances: BTreeMap::new(),
+            instances: Vec::new(),
         }
     }
 
-    fn add(&mut self, target: &TargetCalls, seconds: f64) {
-        let rate = |count: u32| f64::from(count) / seconds;
+    fn key(&self) -> Key<'_> {
+        let source = match &self.source {
+            Source::Service(name) => Source::Service(&**name),
+            Source::Node(name) => Source::Node(&**name),
+        };
+        (source, &self.service, &self.subset, &self.datacenter)
+    }
+
+    fn add(&mut self, report: &TrafficReport, target: &TargetCalls) {
+        let rate = |count: u32| f64::from(count) / seconds(report);
         let rates = CallRates {
             ok: rate(target.calls - target.client_errors - target.server_errors - target.undelivered),
             client_errors: rate(target.client_errors),
@@ -118,6 +129,8 @@ impl Flow {
         };
 
         self.sidecars += 1;
+        self.is_in_mesh |= report.mesh;
+        self.is_truncated |= report.truncated;
         self.is_tcp &= target.tcp;
         self.calls += u64::from(target.calls);
         self.rates += rates;
@@ -134,7 +147,12 @@ impl Flow {
         }
 
         for instance in &target.instances {
-            self.instances.entry(instance.address.clone()).or_default().add(Averages {
+            let position = self.instances.binary_search_by(|(address, _)| address.cmp(&instance.address));
+            let position = position.unwrap_or_else(|position| {
+                self.instances.insert(position, (instance.address.clone(), Averages::default()));
+                position
+            });
+            self.instances[position].1.add(Averages {
                 error_share: f64::from(instance.error_percent) / 100.0,
                 reports: 1.0,
                 latency: f64::from(instance.latency_us) / 1e6,
@@ -190,49 +208,82 @@ impl Flow {
     }
 }
 
-/// The flows, the worst first.
-pub(crate) fn add_up(reports: &[Arc<StoredReport>]) -> Vec<Flow> {
-    // By source and service, and then by subset and datacenter.
-    let mut pairs: BTreeMap<_, BTreeMap<_, Flow>> = BTreeMap::new();
-    let mut denials: BTreeMap<_, Denials> = BTreeMap::new();
-    for StoredReport { node, report, .. } in reports.iter().map(|stored| &**stored) {
-        let seconds = f64::from(report.window_ms) / 1000.0;
-        let source = if report.service.is_empty() { Source::Node(&**node) } else { Source::Service(&*report.service) };
-        for target @ TargetCalls { service, subset, datacenter, .. } in &report.targets {
-            let flows = pairs.entry((source.clone(), &**service)).or_default();
-            let flow = flows.entry((&**subset, &**datacenter));
-            let flow = flow.or_insert_with(|| Flow::new(&source, service, subset, datacenter));
-            flow.is_in_mesh |= report.mesh;
-            flow.is_truncated |= report.truncated;
-            flow.add(target, seconds);
-        }
+fn seconds(report: &TrafficReport) -> f64 {
+    f64::from(report.window_ms) / 1000.0
+}
 
+fn key<'a>(&(stored, target): &(&'a StoredReport, &'a TargetCalls)) -> Key<'a> {
+    let service = &*stored.report.service;
+    let source = if service.is_empty() { Source::Node(&*stored.node) } else { Source::Service(service) };
+    (source, &target.service, &target.subset, &target.datacenter)
+}
+
+/// The flows, the worst first. They are built and sorted in one vector, since a map of them takes several times the memory.
+pub(crate) fn add_up(reports: &[Arc<StoredReport>]) -> Vec<Flow> {
+    let mut rows = Vec::new();
+    for stored in reports {
+        rows.extend(stored.report.targets.iter().map(|target| (&**stored, target)));
+    }
+    rows.sort_by_key(key);
+
+    let groups = rows.chunk_by(|row, next| key(row) == key(next));
+    let denials = add_up_denials(reports);
+    let mut flows = Vec::with_capacity(groups.clone().count() + denials.len());
+    for group in groups {
+        let mut flow = Flow::new(key(&group[0]));
+        group.iter().for_each(|(stored, target)| flow.add(&stored.report, target));
+        flow.instances.shrink_to_fit();
+        flows.push(flow);
+    }
+    move_denials(denials, &mut flows);
+
+    flows.sort_unstable_by(|flow, other| {
+        let by_failures = other.rates.failure_share().total_cmp(&flow.rates.failure_share());
+        let by_rate = other.rates.total().total_cmp(&flow.rates.total());
+        by_failures.then(by_rate).then_with(|| flow.key().cmp(&other.key()))
+    });
+    flows
+}
+
+/// By source and service, and by whether they are connections.
+type DenialSums<'a> = BTreeMap<(&'a str, &'a str, bool), Denials>;
+
+fn add_up_denials(reports: &[Arc<StoredReport>]) -> DenialSums<'_> {
+    let mut sums = DenialSums::new();
+    for report in reports.iter().map(|stored| &stored.report) {
         for denial in &report.denials {
-            let sum = denials.entry((&*denial.source, &*report.service, denial.tcp)).or_default();
+            let sum = sums.entry((&denial.source, &report.service, denial.tcp)).or_default();
             sum.calls += u64::from(denial.calls);
-            sum.rate += f64::from(denial.calls) / seconds;
-            sum.unintended += f64::from(denial.calls - denial.intended) / seconds;
+            sum.rate += f64::from(denial.calls) / seconds(report);
+            sum.unintended += f64::from(denial.calls - denial.intended) / seconds(report);
             sum.is_truncated |= report.truncated;
         }
     }
+    sums
+}
 
-    for ((source, service, are_connections), denials) in denials {
-        let source = Source::Service(source);
-        let flows = pairs.entry((source.clone(), service)).or_default();
-        if !attribute(&denials, are_connections, flows.values_mut()) {
-            let flow = flows.entry(("", "")).or_insert_with(|| Flow::new(&source, service, "", ""));
-            flow.is_tcp &= are_connections;
-            flow.calls += denials.calls;
-            flow.deny(denials.rate, &denials);
+/// `flows` are sorted by their keys. Those of callers that have not reported are appended.
+fn move_denials(sums: DenialSums<'_>, flows: &mut Vec<Flow>) {
+    let reported = flows.len();
+    for ((source, service, are_connections), denials) in sums {
+        let first = (Source::Service(source), service, "", "");
+        let start = flows[..reported].partition_point(|flow| flow.key() < first);
+        let is_of_pair = |flow: &&mut Flow| flow.key().0 == first.0 && flow.service == service;
+        if attribute(&denials, are_connections, flows[start..reported].iter_mut().take_while(is_of_pair)) {
+            continue;
         }
-    }
 
-    let mut flows = Vec::from_iter(pairs.into_values().flat_map(BTreeMap::into_values));
-    flows.sort_by(|flow, other| {
-        let by_failures = other.rates.failure_share().total_cmp(&flow.rates.failure_share());
-        by_failures.then_with(|| other.rates.total().total_cmp(&flow.rates.total()))
-    });
-    flows
+        // The sums are sorted too, so only the last flow can have been appended for this pair.
+        let mut candidates = [start, flows.len().saturating_sub(1)].into_iter();
+        let found = candidates.find(|position| flows.get(*position).is_some_and(|flow| flow.key() == first));
+        let flow = match found {
+            Some(position) => &mut flows[position],
+            None => flows.push_mut(Flow::new(first)),
+        };
+        flow.is_tcp &= are_connections;
+        flow.calls += denials.calls;
+        flow.deny(denials.rate, &denials);
+    }
 }
 
 /// Spreads denials over the caller's flows to the service, since a proxy does not know its subset. Returns whether

@@ -1,7 +1,7 @@
 //! The table and its sums, with the time passed in.
 
 use super::*;
-use lictor_api::http::traffic::{DeniedCalls, TargetCalls};
+use lictor_api::http::traffic::{DeniedCalls, InstanceAverages, TargetCalls};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -146,4 +146,22 @@ fn a_flood_displaces_no_rows_of_other_tokens() {
 
     assert_eq!(Vec::from_iter(table.accounts.values().map(|account| account.reports.len())), [1, 498, 1]);
     assert_eq!([59, 60].map(|second| table.begin_summary(at(second)).0.has_overflowed), [true, false]);
+}
+
+#[test]
+fn adding_up_takes_about_as_much_memory_as_the_reports() {
+    let mut table = table();
+    let target = |number: usize| TargetCalls {
+        service: format!("app-{number}"),
+        latency: vec![0, 1],
+        instances: vec![InstanceAverages { address: "192.0.2.1:80".to_owned(), ..InstanceAverages::default() }],
+        ..calls("", 1)
+    };
+    let stored = allocation_counter::measure(|| {
+        for caller in 0..50 {
+            send(&mut table, 1, report(&format!("web-{caller}"), 0, (0..40).map(target).collect()), at(0)).unwrap();
+        }
+    });
+    let added = allocation_counter::measure(|| assert_eq!(add_up(&table.begin_summary(at(0)).1).len(), 2000));
+    assert!(added.bytes_max < 2 * stored.bytes_max, "{} bytes, for {}", added.bytes_max, stored.bytes_max);
 }
