@@ -1,9 +1,10 @@
 //! Outgoing connections. The addresses of a host are tried as in RFC 8305: an attempt that hangs delays the next only briefly.
 
 use super::lookup::lookup;
+use crate::os::exhaustion::NoFreePort;
 use crate::os::socket::keep_alive;
-use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{StreamExt as _, TryFutureExt as _};
 use socket2::SockRef;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -44,10 +45,17 @@ async fn any_with<F: Future<Output = io::Result<TcpStream>>>(
     addresses: &[SocketAddr],
     connect: impl Fn(SocketAddr) -> F,
 ) -> io::Result<TcpStream> {
+    let attempt = |to| connect(to).map_err(move |error| with_cause(error, to));
     match addresses {
-        [only] => connect(*only).await,
-        _ => Box::pin(race(interleaved(addresses), connect)).await,
+        [only] => attempt(*only).await,
+        _ => Box::pin(race(interleaved(addresses), attempt)).await,
     }
+}
+
+/// If the system has an address to connect from, the one that is not available is a port.
+fn with_cause(error: io::Error, to: SocketAddr) -> io::Error {
+    let lacks_port = error.kind() == io::ErrorKind::AddrNotAvailable && to.port() != 0 && routed_source(to).is_some();
+    if lacks_port { io::Error::new(error.kind(), NoFreePort) } else { error }
 }
 
 fn socket_for(to: SocketAddr) -> io::Result<TcpSocket> {

@@ -1,4 +1,4 @@
-//! Recognizes errors that mean that the agent has run out of open files, processes, threads or memory.
+//! Recognizes errors that mean that this process has run out of open files, ports, processes, threads or memory.
 
 use super::clock;
 use super::throttle::Throttle;
@@ -7,10 +7,18 @@ use nix::errno::Errno;
 use std::error::Error;
 use std::io;
 
-/// The resource that the agent lacks according to an error, and the remedy. `None` when the error is of another kind.
-pub(crate) fn of(error: &(dyn Error + 'static)) -> Option<&'static str> {
-    let code = error.downcast_ref().and_then(io::Error::raw_os_error);
-    code.and_then(resource).or_else(|| of(error.source()?))
+/// The cause of an [`io::Error`] when all local ports are in use. The system's code also means a missing address.
+#[derive(Debug, thiserror::Error)]
+#[error("no local port is free")]
+pub(crate) struct NoFreePort;
+
+/// The resource that this process lacks according to an error, and the remedy. `None` when the error is of another kind.
+pub fn of(error: &(dyn Error + 'static)) -> Option<&'static str> {
+    let system = error.downcast_ref::<io::Error>();
+    if system.and_then(io::Error::get_ref).is_some_and(|cause| cause.is::<NoFreePort>()) {
+        return Some("free ports: widen net.ipv4.ip_local_port_range");
+    }
+    system.and_then(io::Error::raw_os_error).and_then(resource).or_else(|| of(error.source()?))
 }
 
 #[cfg(unix)]

@@ -1,14 +1,16 @@
 //! The body of a request or a response on its way through the proxy.
 
-use super::connections::{Owner, Undelivered};
-use super::forward::reset_reason;
+use super::backlog::{self, Backlog};
+use super::connections::Undelivered;
 use super::idle::IdleTimer;
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt as _;
 use http::HeaderMap;
 use hyper::body::{Body as _, Frame, Incoming, SizeHint};
+use std::error::Error as _;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 /// Bodies of a known length up to this size are read before they are passed on. Such a request can be repeated, and such
@@ -16,30 +18,6 @@ use std::time::Duration;
 pub(super) const BUFFER_MAX: u64 = 64 << 10;
 /// A body that takes longer is streamed.
 const BUFFER_TIMEOUT: Duration = Duration::from_millis(100);
-
-/// Smaller chunks are written at once, and so are not tracked as undelivered.
-const TRACKED_MIN: usize = 4096;
-
-/// A chunk that counts as undelivered until hyper has written and dropped it.
-struct TrackedChunk {
-    data: Bytes,
-    _undelivered: Undelivered,
-}
-
-impl TrackedChunk {
-    fn wrap(data: Bytes, owner: &Owner) -> Bytes {
-        if data.len() < TRACKED_MIN {
-            return data;
-        }
-        Bytes::from_owner(Self { data, _undelivered: Undelivered::new(owner, true) })
-    }
-}
-
-impl AsRef<[u8]> for TrackedChunk {
-    fn as_ref(&self) -> &[u8] {
-        &self.data
-    }
-}
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum BodyError {
@@ -54,10 +32,12 @@ pub(super) enum BodyError {
 pub(super) type NextFrame = Poll<Option<Result<Frame<Bytes>, BodyError>>>;
 
 fn poll_incoming(incoming: &mut Incoming, context: &mut Context<'_>) -> NextFrame {
-    Pin::new(incoming).poll_frame(context).map_err(|error| match reset_reason(&error) {
-        // hyper would pass this reason on, and some recipients take it for the end of the body.
-        Some(h2::Reason::NO_ERROR) => BodyError::Reset,
-        _ => error.into(),
+    Pin::new(incoming).poll_frame(context).map_err(|error| {
+        match error.source().and_then(|cause| cause.downcast_ref::<h2::Error>()?.reason()) {
+            // hyper would pass this reason of a reset or a GOAWAY on, and some recipients take it for the end of the body.
+            Some(h2::Reason::NO_ERROR) => BodyError::Reset,
+            _ => error.into(),
+        }
     })
 }
 
@@ -83,6 +63,8 @@ pub(super) struct Body {
     trailers: Option<Box<HeaderMap>>,
     rest: Option<Incoming>,
     reader: Option<Box<dyn Reader>>,
+    /// Set once a streamed body is being sent.
+    backlog: Option<Arc<Backlog>>,
     /// Set except while it waits for its sender.
     pub(super) undelivered: Option<Undelivered>,
 }
@@ -187,10 +169,14 @@ impl hyper::body::Body for Body {
     type Error = BodyError;
 
     fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> NextFrame {
+        if !self.is_complete() {
+            ready!(self.backlog.get_or_insert_default().poll_capacity(context));
+        }
+
         let frame = self.next_frame(context);
-        let Some(undelivered) = &mut self.undelivered else { return frame };
+        let Self { undelivered: Some(undelivered), backlog, .. } = &mut *self else { return frame };
         undelivered.set(frame.is_ready());
-        frame.map_ok(|frame| frame.map_data(|data| TrackedChunk::wrap(data, undelivered.owner())))
+        frame.map_ok(|frame| frame.map_data(|data| backlog::track(data, undelivered.owner(), backlog.as_ref())))
     }
 
     fn is_end_stream(&self) -> bool {

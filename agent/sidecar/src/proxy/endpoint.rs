@@ -13,7 +13,7 @@ use crate::options::UpstreamOptions;
 use crate::os;
 use crate::settings::{Protocol, UpstreamSpec};
 use crate::traffic::Failure;
-use crate::upstream::Upstream;
+use crate::upstream::{Lease, Upstream};
 use futures_util::future::Either;
 use http::{Request, Response, StatusCode, Version};
 use hyper::body::Incoming;
@@ -25,8 +25,8 @@ use lictor_base::time::Instant;
 use lictor_runtime::limits::HEADERS_MAX;
 use lictor_runtime::net::dial;
 use lictor_runtime::net::request_first::RequestFirst;
-use lictor_runtime::os::clock;
 use lictor_runtime::os::socket::limit_unsent;
+use lictor_runtime::os::{clock, exhaustion};
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
@@ -48,7 +48,9 @@ const KEEPALIVE: TcpKeepalive =
 /// Keepalive does not probe while data is unacknowledged. Only for HTTP/2, where a slow reader does not stall the socket.
 const ACKNOWLEDGEMENT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Streams per HTTP/2 connection, unless the instance allows fewer.
-const STREAMS_MAX: usize = 100;
+const STREAMS_MAX: usize = 80;
+// h2's limit on unread frames has room for all streams, even if each frame is an empty message of gRPC, with 5 bytes.
+const _: () = assert!(STREAMS_MAX * (STREAM_WINDOW as usize / 5) * (256 - 5) < CONNECTION_WINDOW as usize / 2);
 
 /// What the endpoints of an upstream have in common.
 #[derive(Clone)]
@@ -107,15 +109,29 @@ struct Pool {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("cannot connect to {address}: {}", cause(.source))]
+#[error("cannot connect to {address}: {}", describe(.source))]
 pub(super) struct ConnectError {
     address: Address,
     source: io::Error,
 }
 
+fn describe(error: &io::Error) -> String {
+    exhaustion::of(error).map_or_else(|| cause(error), |resource| format!("this sidecar has run out of {resource}"))
+}
+
 impl ConnectError {
+    /// Whether the proxy itself lacks a resource. That says nothing about the instance, or about its datacenter.
+    pub(super) fn is_shortage(&self) -> bool {
+        exhaustion::of(&self.source).is_some()
+    }
+
+    /// Ends the attempt that has met this error.
+    pub(super) fn report(&self, lease: &mut Lease) {
+        if self.is_shortage() { lease.discard() } else { lease.failed(Fault::Connect) }
+    }
+
     pub(super) fn failure(&self) -> Failure {
-        Failure::Attempt(Fault::Connect, self.address.clone())
+        if self.is_shortage() { Failure::Shortage } else { Failure::Attempt(Fault::Connect, self.address.clone()) }
     }
 
     pub(super) fn status(&self) -> StatusCode {
@@ -363,8 +379,11 @@ impl Endpoint {
             return Err(io::Error::other(cause.clone()));
         }
 
-        let stream = self.connect(connect_timeout).await.map_err(|error| error.source);
-        let mut stream = stream.inspect_err(|error| *failure = Some((clock::now(), cause(error))))?;
+        let mut stream = self.connect(connect_timeout).await.map_err(|error| {
+            // As text, a shortage would count against the instance.
+            *failure = (!error.is_shortage()).then(|| (clock::now(), cause(&error.source)));
+            error.source
+        })?;
         stream.set_reset_on_close(false);
         os::tcp::set_acknowledgement_timeout(&SockRef::from(stream.socket()), ACKNOWLEDGEMENT_TIMEOUT)?;
 

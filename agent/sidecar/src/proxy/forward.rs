@@ -304,7 +304,8 @@ async fn balance(
         let next = same_target.or_else(|| {
             tried = Vec::new();
             attempts = 0;
-            match result {
+            match &result {
+                Err(ForwardError::Connect(error)) if error.is_shortage() => None,
                 Err(ForwardError::Connect(_)) => fallbacks.abandon(upstream),
                 _ if is_exhausted => fallbacks.advance(upstream),
                 _ => None,
@@ -347,7 +348,7 @@ async fn attempt(
         None => match Box::pin(lease.endpoint.open(request.version(), lease.connect_timeout())).await {
             Ok(sender) => sender,
             Err(error) => {
-                lease.failed(Fault::Connect);
+                error.report(&mut lease);
                 return Attempt { result: Err(error.into()), unsent: Some(request), reused };
             }
         },

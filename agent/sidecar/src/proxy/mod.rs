@@ -5,13 +5,15 @@
 //!
 //! `connection` reads an HTTP request, `router` picks its upstream, `forward` tries instances, and `endpoint` pools
 //! their connections. At `-http-proxy`, `names` finds the upstream by the name in the request. `headers`, `body` and
-//! `trailers` pass the message on, and `exchange` reports how it ended. For TCP, `tcp` connects to an instance and
-//! `relay` copies the bytes. A `stream` is plain, or uses the mesh's mutual TLS (`tls`).
+//! `trailers` pass the message on, `backlog` bounds its memory, and `exchange` reports how it ended. For TCP, `tcp`
+//! connects to an instance and `relay` copies the bytes. A `stream` is plain,
+//! or uses the mesh's mutual TLS (`tls`).
 //!
 //! `connections` tracks each connection until its last byte is delivered, so that an exit can wait for it. `idle`,
 //! `keep_alive` and `link` end connections that are unused or dead, and `private` keeps an authenticated one from being
 //! shared. `threads` runs the proxy, and `registry` lists the current upstreams.
 
+mod backlog;
 mod body;
 mod connection;
 mod connections;
@@ -79,9 +81,11 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 // The settings of HTTP/2.
 const HEADER_BYTES_MAX: u32 = 64 << 10;
 const CLIENT_STREAMS_MAX: u32 = 1000;
+/// What a stream that is not read can hold, and what any stream can move in a round trip.
 const STREAM_WINDOW: u32 = 256 << 10;
-/// Room for all streams, so that those which are not read cannot stall the others.
-const CONNECTION_WINDOW: u32 = STREAM_WINDOW * CLIENT_STREAMS_MAX;
+/// The largest that HTTP/2 allows, so that streams which are not read neither stall nor end the others: h2 closes a
+/// connection whose unread frames, at 256 bytes each, exceed half of this.
+const CONNECTION_WINDOW: u32 = (1 << 31) - 1;
 
 pub(crate) struct Proxy {
     pub(crate) environment: Environment,

@@ -1,5 +1,6 @@
 //! A connection with or without TLS.
 
+use super::backlog::chunk_max;
 use super::connections::{Connections, ExitGuard};
 use super::endpoint::Endpoint;
 use super::link::Link;
@@ -8,12 +9,14 @@ use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 
 /// Up to this size, a copy and `send` cost less than `writev`.
 const JOINED_MAX: usize = 2048;
+/// rustls's default for the output that it holds.
+const TLS_BUFFER_MAX: usize = 64 << 10;
 
 pub(crate) struct Stream {
     transport: Transport,
@@ -103,7 +106,14 @@ impl Stream {
     fn writer(&mut self) -> Pin<&mut (dyn AsyncWrite + Unpin)> {
         match &mut self.transport {
             Transport::Plain(stream) => Pin::new(stream),
-            Transport::Tls(stream) => Pin::new(&mut **stream),
+            Transport::Tls(stream) => {
+                let limit = Some(chunk_max().min(TLS_BUFFER_MAX));
+                match &mut **stream {
+                    TlsStream::Client(stream) => stream.get_mut().1.set_buffer_limit(limit),
+                    TlsStream::Server(stream) => stream.get_mut().1.set_buffer_limit(limit),
+                }
+                Pin::new(&mut **stream)
+            }
         }
     }
 
@@ -123,9 +133,10 @@ impl AsyncRead for Stream {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
+        let limit = chunk_max() as u64;
         let result = match &mut self.transport {
-            Transport::Plain(stream) => Pin::new(stream).poll_read(context, buffer),
-            Transport::Tls(stream) => match Pin::new(stream).poll_read(context, buffer) {
+            Transport::Plain(stream) => Pin::new(&mut stream.take(limit)).poll_read(context, buffer),
+            Transport::Tls(stream) => match Pin::new(&mut stream.take(limit)).poll_read(context, buffer) {
                 // Many peers close without `close_notify`. The program's own connection could not show the difference.
                 Poll::Ready(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
                 result => result,

@@ -5,7 +5,7 @@ use super::idle::IdleTimer;
 use super::relay::relay;
 use super::router::Rejection;
 use super::stream::Stream;
-use crate::balancer::{Fault, Outcome};
+use crate::balancer::Outcome;
 use crate::failover::Fallbacks;
 use crate::traffic::Calls;
 use crate::upstream::{Delivery, Lease, Upstream};
@@ -55,11 +55,11 @@ pub(super) async fn connect(
                 return Ok((stream, lease));
             }
             Err(error) => {
-                lease.failed(Fault::Connect);
+                error.report(&mut lease);
                 tried.push(lease.id);
                 let next = upstream.retry(&tried, Delivery::NotSent).or_else(|| {
                     tried.clear();
-                    fallbacks.abandon(&mut upstream)
+                    if error.is_shortage() { None } else { fallbacks.abandon(&mut upstream) }
                 });
                 lease = next.ok_or_else(|| Rejection {
                     status: error.status(),

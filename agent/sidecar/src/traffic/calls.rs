@@ -15,6 +15,8 @@ pub(crate) enum Failure {
     NoInstance,
     #[error("the upstream's limit is reached")]
     Limit,
+    #[error("the caller's sidecar lacks open files, ports or memory")]
+    Shortage,
     #[error("the caller gave up waiting")]
     Abandoned(Address),
     #[error("{0}")]
@@ -28,7 +30,7 @@ impl Failure {
     pub(super) const fn address(&self) -> Option<&Address> {
         match self {
             Self::Abandoned(address) | Self::Attempt(_, address) => Some(address),
-            Self::NoInstance | Self::Limit | Self::Response(_) => None,
+            Self::NoInstance | Self::Limit | Self::Shortage | Self::Response(_) => None,
         }
     }
 }

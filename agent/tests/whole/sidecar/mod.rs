@@ -4,6 +4,8 @@ mod endings;
 mod mesh;
 mod names;
 mod pods;
+#[cfg(target_os = "linux")]
+mod resources;
 mod servers;
 mod supervision;
 mod traffic;

@@ -231,3 +231,92 @@ async fn silence_ejects_over_tcp_and_within_a_body_but_not_between_events() {
         assert_eq!(upstream.report().ejected, ejected, "{script:?}");
     }
 }
+
+fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
+    [&(payload.len() as u32).to_be_bytes()[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
+}
+
+// The types of frames.
+const DATA: u8 = 0;
+const HEADERS: u8 = 1;
+const SETTINGS: u8 = 4;
+const GOAWAY: u8 = 7;
+
+/// The head of a response with the status 200, and a body.
+fn head_frame(stream: u32) -> Vec<u8> {
+    frame(HEADERS, 4, stream, b"\x88")
+}
+
+/// An instance of HTTP/2 that sends the result of `respond` for each frame, by the frame's type and stream.
+fn raw_http2_instance(respond: fn(u8, u32) -> Vec<u8>) -> SocketAddr {
+    instance(move |mut stream| async move {
+        read_until(&mut stream, "SM\r\n\r\n").await;
+        stream.write_all(&frame(SETTINGS, 0, 0, &[])).await.unwrap();
+        while let Ok(length_and_kind) = stream.read_u32().await {
+            let _flags = stream.read_u8().await.unwrap();
+            let id = stream.read_u32().await.unwrap();
+            stream.read_exact(&mut vec![0; length_and_kind as usize >> 8]).await.unwrap();
+            let _ = stream.write_all(&respond(length_and_kind as u8, id)).await;
+        }
+    })
+}
+
+#[tokio::test]
+async fn a_goaway_without_an_error_does_not_complete_a_body() {
+    let address = raw_http2_instance(|kind, stream| match kind {
+        HEADERS => head_frame(stream),
+        DATA => frame(GOAWAY, 0, 0, &[0; 8]),
+        _ => Vec::new(),
+    });
+    let mut client = raw_http2_client(proxy(Protocol::Http, &[address]).0).await;
+    let (response, mut upload) = client.send_request(grpc_request("").map(drop), false).unwrap();
+    let mut body = response.await.unwrap().into_body();
+    upload.send_data("go away".into(), true).unwrap();
+    assert_eq!(body.data().await.unwrap().unwrap_err().reason(), Some(h2::Reason::INTERNAL_ERROR));
+}
+
+#[tokio::test]
+async fn unread_small_frames_end_no_other_stream() {
+    const LAST_STREAM: u32 = 7;
+    let address = raw_http2_instance(|kind, stream| match (kind, stream) {
+        (HEADERS, LAST_STREAM) => frame(HEADERS, 5, stream, b"\x89"),
+        (HEADERS, _) => [head_frame(stream), frame(DATA, 0, stream, b"x").repeat(200_000)].concat(),
+        _ => Vec::new(),
+    });
+    let options = UpstreamOptions {
+        ping_interval: Duration::ZERO,
+        response_timeout: Duration::ZERO,
+        ..UpstreamOptions::default()
+    };
+    let stream = connect_with(options, Protocol::Http, address).await;
+    let (mut client, connection) =
+        h2::client::Builder::new().initial_window_size(1).handshake::<_, Bytes>(stream).await.unwrap();
+    tokio::spawn(connection);
+
+    let mut responses = Vec::new();
+    for _ in 0..4 {
+        responses.push(client.send_request(grpc_request("").map(drop), true).unwrap().0.await.unwrap());
+    }
+    assert_eq!(Vec::from_iter(responses.iter().map(|response| response.status().as_u16())), [200, 200, 200, 204]);
+}
+
+#[tokio::test]
+async fn large_heads_and_bodies_pass_beside_many_transfers() {
+    let transfers: [backlog::Backlog; 10] = Default::default();
+    transfers.iter().for_each(|backlog| backlog.add(1 << 20));
+    let address = instance(async |mut stream| {
+        let request = read_until(&mut stream, "\r\n\r\n").await;
+        stream.write_all(request.replace("POST / HTTP/1.1", "HTTP/1.1 200 OK").as_bytes()).await.unwrap();
+        let (mut reader, mut writer) = stream.split();
+        let _ = tokio::io::copy(&mut reader, &mut writer).await;
+    });
+    let body = String::from_iter((b'a'..=b'w').cycle().take(2 << 20).map(char::from));
+    let rest = format!("x-large: {}\r\ncontent-length: {}\r\n\r\n{body}", "x".repeat(64 << 10), body.len());
+    let request = format!("POST / HTTP/1.1\r\nhost: h\r\n{rest}");
+    let expected = format!("HTTP/1.1 200 OK\r\nhost: h\r\n{rest}");
+
+    let (mut reader, mut writer) = connect(Protocol::Http, &[address]).await.into_split();
+    let mut response = vec![0; expected.len()];
+    tokio::try_join!(writer.write_all(request.as_bytes()), reader.read_exact(&mut response)).unwrap();
+    assert!(response == expected.as_bytes());
+}

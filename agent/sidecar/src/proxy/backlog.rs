@@ -1,0 +1,107 @@
+//! Bounds the memory of streamed bodies.
+//!
+//! hyper reads and queues up to 400 KiB at a time, however slow the recipient is, and its setting for that also limits the
+//! size of a head. So the proxy limits each read itself, and gives hyper no more of a body until it has written that.
+
+use super::connections::{Owner, Undelivered};
+use bytes::Bytes;
+use futures_util::task::AtomicWaker;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::task::{Context, Poll};
+
+/// Below 16 KiB, since hyper doubles its buffer after a read that fills it.
+const SMALL_CHUNK: usize = 15 << 10;
+/// Needs far fewer calls of the system.
+const LARGE_CHUNK: usize = 400 << 10;
+/// Up to so many bodies at a time are streamed in large chunks.
+const LARGE_TRANSFERS_MAX: usize = 4;
+/// The least that a chunk counts for, since it keeps a whole buffer from being freed.
+const WEIGHT_MIN: usize = 1024;
+/// Smaller chunks are messages. They are written at once, and so do not count as undelivered.
+const BULK_MIN: usize = 4096;
+
+/// The number of backlogs in this process that have had more than messages.
+static TRANSFERS: AtomicUsize = AtomicUsize::new(0);
+
+/// How many bytes one read may return, and one writer may hold, at present.
+pub(super) fn chunk_max() -> usize {
+    if TRANSFERS.load(Relaxed) <= LARGE_TRANSFERS_MAX { LARGE_CHUNK } else { SMALL_CHUNK }
+}
+
+/// What hyper has taken of one streamed body, and has not written yet.
+#[derive(Default)]
+pub(super) struct Backlog {
+    bytes: AtomicUsize,
+    is_transfer: AtomicBool,
+    waker: AtomicWaker,
+}
+
+impl Backlog {
+    pub(super) fn add(&self, weight: usize) {
+        self.bytes.fetch_add(weight, SeqCst);
+        if weight >= BULK_MIN && !self.is_transfer.swap(true, Relaxed) {
+            TRANSFERS.fetch_add(1, Relaxed);
+        }
+    }
+
+    /// Ready when hyper may have another chunk.
+    pub(super) fn poll_capacity(&self, context: &Context<'_>) -> Poll<()> {
+        let has_capacity = || self.bytes.load(SeqCst) < chunk_max();
+        if has_capacity() {
+            return Poll::Ready(());
+        }
+        self.waker.register(context.waker());
+        if has_capacity() { Poll::Ready(()) } else { Poll::Pending }
+    }
+}
+
+impl Drop for Backlog {
+    fn drop(&mut self) {
+        if *self.is_transfer.get_mut() {
+            TRANSFERS.fetch_sub(1, Relaxed);
+        }
+    }
+}
+
+/// Makes a chunk count as undelivered, and toward its backlog, until hyper has written and dropped it.
+pub(super) fn track(data: Bytes, owner: &Owner, backlog: Option<&Arc<Backlog>>) -> Bytes {
+    let is_undelivered = data.len() >= BULK_MIN;
+    if !is_undelivered && backlog.is_none() {
+        return data;
+    }
+
+    let chunk = TrackedChunk { data, backlog: backlog.cloned(), _undelivered: Undelivered::new(owner, is_undelivered) };
+    if let Some(backlog) = backlog {
+        backlog.add(chunk.weight());
+    }
+    Bytes::from_owner(chunk)
+}
+
+struct TrackedChunk {
+    data: Bytes,
+    backlog: Option<Arc<Backlog>>,
+    _undelivered: Undelivered,
+}
+
+impl TrackedChunk {
+    fn weight(&self) -> usize {
+        self.data.len().max(WEIGHT_MIN)
+    }
+}
+
+impl AsRef<[u8]> for TrackedChunk {
+    fn as_ref(&self) -> &[u8] {
+        &self.data
+    }
+}
+
+impl Drop for TrackedChunk {
+    fn drop(&mut self) {
+        if let Some(backlog) = &self.backlog {
+            backlog.bytes.fetch_sub(self.weight(), SeqCst);
+            backlog.waker.wake();
+        }
+    }
+}

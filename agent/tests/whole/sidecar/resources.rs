@@ -1,0 +1,128 @@
+//! The sidecar's own memory and open files.
+
+use super::Sidecar;
+use super::traffic::at;
+use crate::support::cluster::{Agent, Cluster, until};
+use futures_util::future::join_all;
+use rlimit::{Resource, prlimit};
+use serde_json::json;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+
+const GET: &[u8] = b"GET / HTTP/1.1\r\nhost: api\r\n\r\n";
+
+/// A sidecar whose upstream has two instances.
+struct Setup {
+    sidecar: Sidecar,
+    instances: [TcpListener; 2],
+    agent: Agent,
+    cluster: Cluster,
+}
+
+impl Setup {
+    async fn new() -> Self {
+        let cluster = Cluster::new();
+        let agent = cluster.agent(1, "dev", &["-dev"]);
+        cluster.leader(std::slice::from_ref(&agent)).await;
+        let register = async |port: u16| {
+            let service = json!({"Name": "api", "ID": port.to_string(), "Address": agent.ip, "Port": port});
+            assert_eq!(cluster.put(&agent, "/v1/agent/service/register", service.to_string()).await.unwrap().0, 200);
+            TcpListener::bind((agent.ip, port)).await.unwrap()
+        };
+        let instances = [register(8081).await, register(8082).await];
+
+        let flags = format!("{} -http-upstream=api:9000 -upstream-bind={1} -metrics={1}:9100", at(&agent), agent.ip);
+        let sidecar = Sidecar::start(&cluster, &format!("{flags} -connect-timeout=1m -response-timeout=0s"), &[]);
+        let setup = Self { sidecar, instances, agent, cluster };
+        until("both instances", async || (setup.metric("instances").await? == "2").then_some(())).await;
+        setup
+    }
+
+    async fn metric(&self, name: &str) -> Option<String> {
+        let response = self.cluster.http.get(format!("http://{}:9100/metrics", self.agent.ip)).send().await.ok()?;
+        let text = response.text().await.ok()?;
+        let line = text.lines().find(|line| line.starts_with(&format!("lictor_sidecar_upstream_{name}{{")))?;
+        Some(line.rsplit_once(' ')?.1.to_owned())
+    }
+
+    /// The client's and the instance's end of a new request.
+    async fn request(&self, head: &[u8]) -> (TcpStream, TcpStream) {
+        let mut client = TcpStream::connect((self.agent.ip, 9000)).await.unwrap();
+        client.write_all(head).await.unwrap();
+        let accepted = tokio::select! {
+            accepted = self.instances[0].accept() => accepted,
+            accepted = self.instances[1].accept() => accepted,
+        };
+        let mut instance = accepted.unwrap().0;
+        read_until(&mut instance, "\r\n\r\n").await;
+        (client, instance)
+    }
+
+    fn memory_kib(&self) -> usize {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.sidecar.child.id())).unwrap();
+        let value = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
+        value.trim().trim_end_matches(" kB").parse().unwrap()
+    }
+}
+
+async fn read_until(stream: &mut TcpStream, end: &str) -> String {
+    let mut text = Vec::new();
+    while !text.ends_with(end.as_bytes()) {
+        text.push(stream.read_u8().await.unwrap());
+    }
+    String::from_utf8(text).unwrap()
+}
+
+/// Writes until the sidecar has taken nothing for a while.
+async fn fill(stream: &mut TcpStream) {
+    static CHUNK: [u8; 256 << 10] = [0; _];
+    socket2::SockRef::from(&*stream).set_send_buffer_size(CHUNK.len()).unwrap();
+    while let Ok(written) = tokio::time::timeout(Duration::from_millis(500), stream.write(&CHUNK)).await {
+        written.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn stalled_downloads_and_uploads_take_little_memory() {
+    const PAIRS: usize = 50;
+    let setup = Setup::new().await;
+    let before = setup.memory_kib();
+
+    let mut senders = Vec::new();
+    let mut recipients = Vec::new();
+    for _ in 0..PAIRS {
+        let (downloader, mut source) = setup.request(GET).await;
+        source.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 9000000000\r\n\r\n").await.unwrap();
+        let (uploader, sink) =
+            setup.request(b"POST / HTTP/1.1\r\nhost: api\r\ncontent-length: 9000000000\r\n\r\n").await;
+        senders.extend([source, uploader]);
+        recipients.extend([downloader, sink]);
+    }
+    join_all(senders.iter_mut().map(fill)).await;
+
+    let each = (setup.memory_kib() - before) / (2 * PAIRS);
+    assert!(each < 200, "{each} KiB for each transfer");
+}
+
+#[tokio::test]
+async fn a_lack_of_open_files_ejects_no_instance() {
+    let setup = Setup::new().await;
+    let (mut client, mut instance) = setup.request(GET).await;
+    instance.write_all(b"HTTP/1.1 204 No Content\r\nconnection: close\r\n\r\n").await.unwrap();
+    read_until(&mut client, "\r\n\r\n").await;
+
+    let pid = setup.sidecar.child.id().cast_signed();
+    let (mut soft, mut hard) = (0, 0);
+    prlimit(pid, Resource::NOFILE, None, Some((&mut soft, &mut hard))).unwrap();
+    prlimit(pid, Resource::NOFILE, Some((0, hard)), None).unwrap();
+    for _ in 0..20 {
+        client.write_all(GET).await.unwrap();
+        assert!(read_until(&mut client, "\r\n\r\n").await.starts_with("HTTP/1.1 503"));
+        let reason = read_until(&mut client, "\n").await;
+        assert!(reason.contains("this sidecar has run out of open files"), "{reason}");
+    }
+
+    prlimit(pid, Resource::NOFILE, Some((soft, hard)), None).unwrap();
+    assert_eq!(until("the metric", async || setup.metric("ejections_total").await).await, "0");
+}
