@@ -11,12 +11,13 @@ pub fn unknown(cause: impl Display) -> Reply {
 }
 
 pub fn is_unknown(reply: &Reply) -> bool {
-    lictor_base::outcome::is_unknown(reply.status, reply.header(HEADER), &reply.body)
+    reply.header(HEADER) == Some(UNKNOWN)
 }
 
 /// Adds the header to the response of another agent, since 0.4.0 sends only the text.
 pub fn with_header(reply: Reply) -> Reply {
-    if reply.header(HEADER).is_none() && is_unknown(&reply) { reply.with(HEADER, UNKNOWN) } else { reply }
+    let has_text = lictor_base::outcome::is_unknown(reply.status, None, &reply.body);
+    if has_text && reply.header(HEADER).is_none() { reply.with(HEADER, UNKNOWN) } else { reply }
 }
 
 #[cfg(test)]
