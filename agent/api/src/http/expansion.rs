@@ -1,11 +1,15 @@
 //! Limits on definitions that take far more memory when parsed than as text. They apply before the caller's permissions are known.
 
+use super::{Context, id_limit};
 use crate::call::{Call, Reply};
 use lictor_base::json::Object;
+use lictor_catalog::Service;
 use serde_json::Value;
 
 /// Maximum bytes that all checks of one registration inherit from their node and service.
 const INHERITED_MAX: usize = 4 << 20;
+/// Maximum bytes of an instance's tags in all its checks, as at the servers.
+const COPIES_MAX: usize = 8 << 20;
 const REGEXP_MAX: usize = 4 << 10;
 const INTERPOLATIONS_MAX: usize = 256;
 
@@ -13,6 +17,10 @@ const INTERPOLATIONS_MAX: usize = 256;
 pub(super) enum TooLargeError {
     #[error("the checks repeat more than {INHERITED_MAX} bytes of names, tags and tokens; register fewer checks")]
     Checks,
+    #[error(
+        "the checks of this instance would repeat more than {COPIES_MAX} bytes of its tags; use fewer checks or tags"
+    )]
+    Tags,
     #[error("Template.Regexp is longer than {REGEXP_MAX} bytes; shorten it")]
     Regexp,
     #[error("the template has more than {INTERPOLATIONS_MAX} interpolations; use fewer")]
@@ -41,6 +49,18 @@ pub(super) fn registration(call: &Call, body: &Value) -> Result<(), TooLargeErro
     let lists = [Some(object), sidecar.and_then(|sidecar| Object::of(sidecar).ok())].into_iter().flatten();
     let checks: usize = lists.map(|object| object.list("Checks").map_or(0, <[Value]>::len)).sum();
     if checks.saturating_mul(inherited) > INHERITED_MAX { Err(TooLargeError::Checks) } else { Ok(()) }
+}
+
+/// Checks the copies of an instance's tags, also in the checks that this agent has already. The servers would refuse too
+/// many only when it syncs.
+pub(super) fn tags(context: &Context<'_>, service: &Service, new_checks: usize) -> Result<(), TooLargeError> {
+    let fits = |checks: usize| (checks + new_checks).saturating_mul(id_limit::size_of_tags(service)) <= COPIES_MAX;
+    let checks = &context.local.checks;
+    // Only large tags are worth a search.
+    if fits(checks.len()) || fits(checks.values().filter(|check| check.service_id == service.id).count()) {
+        return Ok(());
+    }
+    Err(TooLargeError::Tags)
 }
 
 /// Checks the template of a prepared query.

@@ -1,16 +1,27 @@
-//! The limit on the names and IDs that clients register. The journal and troubles repeat them, and URLs must hold them.
+//! The limits on the names, IDs, tags and addresses that clients register. The journal, troubles and lists repeat them, URLs
+//! must hold them, and the servers refuse far longer ones only when an agent syncs.
 //!
-//! It does not apply to stored rows, to configuration files, or to what agents sync.
+//! They do not apply to stored rows, to configuration files, or to what agents sync.
 
 use crate::call::Reply;
-use lictor_catalog::Service;
+use lictor_catalog::{Node, Service};
 
 /// Maximum length, in bytes.
 const ID_MAX: usize = 2048;
 /// The same for a key. A request's head has room for it, also if all its bytes are escaped.
 const KEY_MAX: usize = 16 << 10;
+/// The default name of a check contains that of its service.
+const CHECK_NAME_MAX: usize = 2 * ID_MAX;
+/// Tags carry the routing rules of some load balancers.
+const TAG_MAX: usize = 32 << 10;
+/// For all tags of an instance.
+const TAGS_MAX: usize = 256 << 10;
+/// What a tag or a tagged address counts for in its list, beside its text.
+const ITEM_SIZE: usize = 48;
+/// For all tagged addresses of a node or an instance.
+const ADDRESSES_MAX: usize = 64 << 10;
 
-/// A name or an ID exceeds its limit.
+/// A text or a list exceeds its limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the {subject} has {length} bytes, but the limit is {max}; use a shorter one")]
 pub struct LongId {
@@ -29,18 +40,41 @@ const fn limit(subject: &'static str, length: usize, max: usize) -> Result<(), L
     if length > max { Err(LongId { subject, length, max }) } else { Ok(()) }
 }
 
-pub(super) const fn node(name: &str) -> Result<(), LongId> {
-    limit("node name", name.len(), ID_MAX)
+pub(super) fn node(node: &Node) -> Result<(), LongId> {
+    limit("node name", node.name.len(), ID_MAX)?;
+    limit("node address", node.address.len(), ID_MAX)?;
+    tagged_addresses(node.tagged_addresses.iter())
 }
 
 pub(super) fn service(service: &Service) -> Result<(), LongId> {
     limit("service name", service.name.len(), ID_MAX)?;
-    limit("service ID", service.id.len(), ID_MAX)
+    limit("service ID", service.id.len(), ID_MAX)?;
+
+    limit("service address", service.address.len(), ID_MAX)?;
+    limit("socket path", service.socket_path.len(), ID_MAX)?;
+    tagged_addresses(service.tagged_addresses.iter().map(|(tag, tagged)| (tag, &tagged.address)))?;
+
+    service.tags.iter().try_for_each(|tag| limit("tag", tag.len(), TAG_MAX))?;
+    limit("list of tags", size_of_tags(service), TAGS_MAX)
+}
+
+pub(super) fn size_of_tags(service: &Service) -> usize {
+    service.tags.iter().map(|tag| ITEM_SIZE + tag.len()).sum()
+}
+
+fn tagged_addresses<'a>(addresses: impl Iterator<Item = (&'a String, &'a String)>) -> Result<(), LongId> {
+    let mut size = 0;
+    for (tag, address) in addresses {
+        limit("tagged address", address.len(), ID_MAX)?;
+        size += ITEM_SIZE + tag.len() + address.len();
+    }
+    limit("list of tagged addresses", size, ADDRESSES_MAX)
 }
 
 /// The ID of a check may contain that of its instance.
-pub(super) const fn check(id: &str, service_id: &str) -> Result<(), LongId> {
-    limit("check ID", id.len(), ID_MAX + service_id.len())
+pub(super) fn check(id: &str, name: &str, service_id: &str) -> Result<(), LongId> {
+    limit("check ID", id.len(), ID_MAX + service_id.len())?;
+    limit("check name", name.len(), CHECK_NAME_MAX)
 }
 
 pub(super) const fn entry(name: &str) -> Result<(), LongId> {

@@ -93,9 +93,9 @@ pub(super) fn register(context: &Context<'_>, call: &Call, body: &Value) -> Resu
 /// Decodes a registration, and checks all that does not depend on the catalog.
 pub fn validate(body: &Object<'_>) -> Result<Register, Reply> {
     let register = read_register(body)?;
-    id_limit::node(&register.node.name)?;
+    id_limit::node(&register.node)?;
     register.service.iter().try_for_each(id_limit::service)?;
-    register.checks.iter().try_for_each(|check| id_limit::check(&check.id, &check.service_id))?;
+    register.checks.iter().try_for_each(|check| id_limit::check(&check.id, &check.name, &check.service_id))?;
     Ok(register)
 }
 

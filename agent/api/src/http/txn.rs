@@ -264,7 +264,7 @@ fn node_operation(context: &Context<'_>, op: &Object<'_>) -> Result<TxnOp, Opera
     Ok(match verb {
         Verb::Get => TxnOp::Look(TxnLook::Node(node.id, node.name)),
         Verb::Put(index) => {
-            id_limit::node(&node.name).map_err(too_long)?;
+            id_limit::node(&node).map_err(too_long)?;
             TxnOp::Put(TxnPut::Node(Box::new(node)), index)
         }
         Verb::Remove(index) => TxnOp::Remove(Deregister::Node(node.name), index),
@@ -309,7 +309,7 @@ fn check_operation(context: &Context<'_>, op: &Object<'_>) -> Result<TxnOp, Oper
         Verb::Get => TxnOp::Look(TxnLook::Check(node.into(), id.into())),
         Verb::Put(index) => {
             let mut check = registration::complete_check(check, &node.into())?;
-            id_limit::check(&check.id, &check.service_id).map_err(too_long)?;
+            id_limit::check(&check.id, &check.name, &check.service_id).map_err(too_long)?;
             registration::keep_verdict(&context.view.store, &row, &mut check);
             TxnOp::Put(TxnPut::Check(Box::new(check)), index)
         }

@@ -84,6 +84,53 @@ async fn no_text_forges_a_line_of_a_list() {
 }
 
 #[tokio::test]
+async fn long_check_names_tags_and_addresses_are_refused_on_every_way_in() {
+    let cluster = Cluster::new();
+    let agent = dev(&cluster, &[]).await;
+    let put =
+        async |path: &str, body: Value| cluster.put(&agent, &format!("/v1/{path}"), body.to_string()).await.unwrap();
+
+    for (excess, expected) in [(0, (200, false)), (1, (400, true))] {
+        let text = |length: usize| "x".repeat(length + excess);
+        let mut requests = Vec::new();
+        for (field, value) in [
+            ("Tags", json!([text(32 << 10)])),
+            ("Tags", json!(vec!["x".repeat(16); 4096 + excess])),
+            ("Address", json!(text(2048))),
+            ("SocketPath", json!(text(2048))),
+            ("TaggedAddresses", json!({"wan": {"Address": text(2048), "Port": 1}})),
+        ] {
+            let service = json!({"Service": "web", field: value});
+            requests.extend([
+                ("agent/service/register", json!({"Name": "web", field: value})),
+                ("catalog/register", json!({"Node": "n", "Address": "192.0.2.1", "Service": service})),
+                ("txn", json!([{"Service": {"Verb": "set", "Node": "n", "Service": service}}])),
+            ]);
+        }
+
+        let check = json!({"Node": "n", "CheckID": "c", "Name": text(4096)});
+        requests.extend([
+            ("agent/service/register", json!({"Name": "web", "Check": {"Name": text(4096), "TTL": "1m"}})),
+            ("agent/check/register", json!({"ID": "c", "Name": text(4096), "TTL": "1m"})),
+            ("catalog/register", json!({"Node": "n", "Address": "192.0.2.1", "Check": check})),
+            ("catalog/register", json!({"Node": "n", "Address": text(2048)})),
+            ("txn", json!([{"Check": {"Verb": "set", "Check": check}}])),
+        ]);
+        for (number, (path, body)) in requests.into_iter().enumerate() {
+            let (status, text) = put(path, body).await;
+            assert_eq!((status, text.contains("but the limit is")), expected, "{path}, {number}: {text:.200}");
+        }
+    }
+
+    // Each check repeats the tags.
+    assert_eq!(put("agent/service/register", json!({"Name": "db", "Tags": vec!["x".repeat(32_720); 8]})).await.0, 200);
+    for number in 1..=33 {
+        let check = json!({"Name": number.to_string(), "ServiceID": "db", "TTL": "1m"});
+        assert_eq!(put("agent/check/register", check).await.0, if number <= 32 { 200 } else { 400 });
+    }
+}
+
+#[tokio::test]
 async fn long_ids_and_endless_files_are_refused() {
     let cluster = Cluster::new();
     let agent = dev(&cluster, &[]).await;

@@ -4,7 +4,7 @@ use crate::call::filter::shape;
 use crate::call::{AgentAction, Call, Plan, Reply};
 use crate::http::openapi::body::{CheckDefinition, CheckUpdate};
 use crate::http::wire::{self, WireCheck};
-use crate::http::{Context, decode_error, id_limit, options, parse_body};
+use crate::http::{Context, decode_error, expansion, id_limit, options, parse_body};
 use lictor_base::json::Object;
 use lictor_catalog::acl::RecordingAuthorizer;
 use lictor_catalog::{Authorizer as _, Check, Query, Status};
@@ -28,10 +28,13 @@ pub(crate) fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, 
     Ok(Plan::Answer(context.filtered(wire::reply(context, call, &shown), &seen)))
 }
 
-pub(crate) fn register(_: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn register(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let spec =
         CheckSpec::parse(&parse_body::<CheckDefinition>(call)?).map_err(|bad| Reply::text(400, bad.to_string()))?;
-    id_limit::check(&spec.id, &spec.service_id)?;
+    id_limit::check(&spec.id, &spec.name, &spec.service_id)?;
+    if let Some(service) = context.local.services.get(&*spec.service_id) {
+        expansion::tags(context, service, 1)?;
+    }
     // Its token is that of the request, whatever the body says.
     Ok(Plan::local(Change::RegisterCheck(CheckSpec { token: call.secret().to_owned(), ..spec })))
 }

@@ -5,7 +5,7 @@ use crate::call::filter::shape;
 use crate::call::{AgentAction, Blocking, Call, Composite, Consistency, Encoding, Plan, Read, Reply, Subject};
 use crate::http::openapi::body::ServiceDefinition;
 use crate::http::wire::{self, AgentService};
-use crate::http::{Context, id_limit, options, parse_body};
+use crate::http::{Context, expansion, id_limit, options, parse_body};
 use lictor_catalog::acl::{Access, RecordingAuthorizer, Resource};
 use lictor_catalog::model::ServiceKind;
 use lictor_catalog::shared_node::{CheckReplacement, is_shared_node};
@@ -54,7 +54,7 @@ pub(crate) fn show(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan,
 
 pub(crate) fn register(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let body = parse_body::<ServiceDefinition>(call)?;
-    crate::http::expansion::registration(call, &body)?;
+    expansion::registration(call, &body)?;
     let invalid = |bad: SpecError| Reply::text(400, bad.to_string());
     // The instances of the shared node are not where this server is.
     let locality = context.facts.config.locality.as_ref().filter(|_| !is_shared_node(&context.local.node.name));
@@ -73,7 +73,8 @@ pub(crate) fn register(context: &Context<'_>, call: &Call, _: &str) -> Result<Pl
     }
     for spec in [&mut spec].into_iter().chain(&mut sidecar) {
         id_limit::service(&spec.service)?;
-        spec.checks.iter().try_for_each(|check| id_limit::check(&check.id, &check.service_id))?;
+        spec.checks.iter().try_for_each(|check| id_limit::check(&check.id, &check.name, &check.service_id))?;
+        expansion::tags(context, &spec.service, spec.checks.len())?;
         // The token of the request counts for all of it, whatever the body says.
         call.secret().clone_into(&mut spec.token);
         spec.checks.iter_mut().for_each(|check| call.secret().clone_into(&mut check.token));
