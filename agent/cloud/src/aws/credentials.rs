@@ -16,7 +16,8 @@ const ROLES_MAX: usize = 8;
 
 type CredentialResult = reqsign_core::Result<Option<Credential>>;
 
-pub(super) async fn find(context: &Context, region: &str, arguments: &Arguments) -> CredentialResult {
+/// The keys in the arguments or in the environment, which come before all other sources.
+pub(super) async fn explicit(context: &Context, arguments: &Arguments) -> CredentialResult {
     let text = |key| arguments.get(key).map(str::to_owned);
     if let Some((access_key_id, secret_access_key)) = text("access_key_id").zip(text("secret_access_key")) {
         return Ok(Some(Credential {
@@ -26,17 +27,16 @@ pub(super) async fn find(context: &Context, region: &str, arguments: &Arguments)
             expires_in: None,
         }));
     }
+    EnvCredentialProvider::new().provide_credential(context).await
+}
+
+pub(super) async fn find(context: &Context, region: &str) -> CredentialResult {
     let sts = Sts { context, region };
-    match (EnvCredentialProvider::new().provide_credential(context).await?, SharedConfig::new().load(context).await) {
-        (None, Ok(profile)) if profile.get("role_arn").is_some() => sts.of_profile(&profile, ROLES_MAX).await,
-        _ => {
-            DefaultCredentialProvider::builder()
-                .web_identity(sts.web_identity())
-                .build()
-                .provide_credential(context)
-                .await
-        }
+    let profile = SharedConfig::new().load(context).await?;
+    if profile.get("role_arn").is_some() {
+        return sts.of_profile(&profile, ROLES_MAX).await;
     }
+    DefaultCredentialProvider::builder().web_identity(sts.web_identity()).build().provide_credential(context).await
 }
 
 struct Sts<'a> {

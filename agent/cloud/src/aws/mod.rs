@@ -3,6 +3,7 @@
 mod credentials;
 mod ec2;
 mod ecs;
+mod shared_files;
 
 use crate::api::{self, Api};
 use crate::client::{Client, ClientError, Settings};
@@ -61,14 +62,24 @@ impl Service {
             settings.ca = Some(system::read(path.as_ref()).await?);
         }
         let client = Client::new(&settings)?;
-        let lookup = Lookup::new(&client);
+        let mut lookup = Lookup::new(&client);
+        let shared_files = shared_files::install(&mut lookup.context).await;
         let region = lookup.require(region(&lookup, arguments).await, "AWS region", "add region=")?;
         if !region.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') {
             return Err(Error::Argument("region must be a name such as eu-west-1"));
         }
+
+        let credential = match credentials::explicit(&lookup.context, arguments).await {
+            Ok(None) => {
+                // An invalid file may be meant to select other credentials than the machine's.
+                shared_files?;
+                credentials::find(&lookup.context, &region).await
+            }
+            explicit => explicit,
+        };
         let remedy = "attach an IAM role, or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
-        let credential = credentials::find(&lookup.context, &region, arguments).await;
         let credential = lookup.require(credential, "AWS credentials", remedy)?;
+
         let url =
             api::url(&arguments.get("endpoint").map_or_else(|| endpoint(name, &region), str::to_owned), &[], &[])?;
         Ok(Self { api, url, client, context: lookup.context, signer: RequestSigner::new(name, &region), credential })
