@@ -190,6 +190,7 @@ impl Local {
         }
 
         self.is_restored = true;
+        self.scheduler.mark_restored();
         for key in self.checks.keys() {
             self.persist_first_status(key, effects);
         }

@@ -21,12 +21,13 @@ pub(super) enum Holder {
 
 impl Holder {
     /// How many places it may hold for each that is free. A service without any place gets one the longest. A new check
-    /// gets one longer than the others of its service, since its instance may replace those that hang.
+    /// gets one longer than the others, since its instance may replace those that hang.
     const fn ratio(&self, is_new: bool, is_first_of_service: bool) -> usize {
         match self {
             Self::Service(_) if is_new => 11,
             Self::Service(_) => 7,
-            Self::Slow if is_first_of_service => 31,
+            Self::Slow if is_first_of_service && is_new => 31,
+            Self::Slow if is_first_of_service => 23,
             Self::Slow => 15,
         }
     }

@@ -83,6 +83,8 @@ struct ScheduledCheck {
     phase: Phase,
     /// `None` until its first run has ended.
     slow_until: Option<Instant>,
+    /// Whether it was loaded at the agent's start. It does not count as new then, or all checks would.
+    is_restored: bool,
 }
 
 impl ScheduledCheck {
@@ -148,8 +150,14 @@ impl Checks {
         let mut thresholds =
             Thresholds::new(spec.success_before_passing, spec.failures_before_warning, spec.failures_before_critical);
         thresholds.start_from(spec.status.unwrap_or_default());
-        self.scheduled.insert(Arc::clone(key), ScheduledCheck { spec, service, thresholds, phase, slow_until: None });
+        let check = ScheduledCheck { spec, service, thresholds, phase, slow_until: None, is_restored: false };
+        self.scheduled.insert(Arc::clone(key), check);
         stop
+    }
+
+    /// Lets the checks that begin from now on run before the present ones.
+    pub(crate) fn mark_restored(&mut self) {
+        self.scheduled.values_mut().for_each(|check| check.is_restored = true);
     }
 
     /// Sets the status from which the thresholds of a new check count, instead of that of its definition.
@@ -326,7 +334,8 @@ impl Checks {
             let is_slow = check.slow_until.is_none_or(|until| now < until);
             let mut holders = Vec::from(check.holders());
             holders.retain(|holder| is_slow || *holder != Holder::Slow);
-            if !self.pools[pool].start_first(&holders, check.slow_until.is_none(), POOL_LIMITS[pool]) {
+            let is_new = check.slow_until.is_none() && !check.is_restored;
+            if !self.pools[pool].start_first(&holders, is_new, POOL_LIMITS[pool]) {
                 continue;
             }
             let Some(mut probe) = check.spec.probe(check.spec.output_max.min(output_max)) else {
@@ -573,6 +582,30 @@ mod tests {
             }
             // It may have to wait for the next window.
             assert!(replacement.is_none() || checks.window_starts == STARTS_MAX, "at {tick}");
+        }
+    }
+
+    #[test]
+    fn a_registration_is_checked_at_once_while_the_restored_checks_hang() {
+        for services in [1, 1500] {
+            let mut checks = Checks::default();
+            for number in 0..1500 {
+                checks.begin(
+                    (number % services).to_string().into(),
+                    Instant(0),
+                    &number.to_string().into(),
+                    tcp(),
+                    None,
+                );
+            }
+            checks.mark_restored();
+            for tick in 0..10 {
+                checks.start_due(Instant(0) + START_WINDOW * tick, 0);
+            }
+
+            let now = Instant(0) + 2 * SECOND;
+            checks.begin(key(if services == 1 { "0" } else { "web" }), now, &key("new"), tcp(), None);
+            assert_eq!(Vec::from_iter(checks.start_due(now, 0).into_iter().map(|start| start.key)), [key("new")]);
         }
     }
 
