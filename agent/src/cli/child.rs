@@ -82,7 +82,7 @@ impl Program {
                 status = running.wait() => return status.map(|status| Exit { status, stop_requested }),
                 () = &mut feed => {}
                 signal = signals.next() => {
-                    stop_requested |= matches!(signal, Signal::SIGINT | Signal::SIGTERM | Signal::SIGHUP);
+                    stop_requested |= matches!(signal, Signal::SIGINT | Signal::SIGTERM | Signal::SIGQUIT | Signal::SIGHUP);
                     running.signal(signal);
                 }
             }
@@ -114,7 +114,7 @@ pub(crate) async fn stop(process: &mut Process, first: Signal, grace: Duration) 
     process.wait().await
 }
 
-/// Begins to receive the signals that are passed on to a program.
+/// Begins to receive the signals that are passed on to a program. By default, SIGQUIT dumps the memory, with its token.
 pub(crate) fn signals() -> io::Result<Signals> {
-    Signals::new(&[Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, Signal::SIGUSR1, Signal::SIGUSR2])
+    Signals::new(&[Signal::SIGINT, Signal::SIGTERM, Signal::SIGQUIT, Signal::SIGHUP, Signal::SIGUSR1, Signal::SIGUSR2])
 }

@@ -191,7 +191,7 @@ async fn hold_for(
                 return Err(failed("Lock lost")(error));
             }
             signal = signals.next() => match signal {
-                Signal::SIGINT | Signal::SIGTERM => {
+                Signal::SIGINT | Signal::SIGTERM | Signal::SIGQUIT => {
                     settings.log("Shutdown triggered, killing child");
                     is_stop_requested = true;
                     break stop(settings, &mut running, signal).await?;

@@ -157,7 +157,7 @@ impl Environment {
     }
 }
 
-/// The signals that stop a command that runs as a service.
+/// The signals that stop a command that runs as a service. By default, SIGQUIT dumps the memory, with its token.
 pub(crate) fn stop_signals() -> Result<Signals, CommandError> {
-    Signals::new(&[Signal::SIGINT, Signal::SIGTERM]).map_err(CommandError::no_signals)
+    Signals::new(&[Signal::SIGINT, Signal::SIGTERM, Signal::SIGQUIT]).map_err(CommandError::no_signals)
 }

@@ -4,7 +4,7 @@
 use super::clock;
 use super::exec::own_path;
 use super::process::{POLL_INTERVAL, ProcessSet};
-use nix::sys::signal::Signal;
+use nix::sys::signal::{SigSet, SigmaskHow, Signal};
 use nix::unistd::Pid;
 use std::ffi::OsString;
 use std::io;
@@ -22,7 +22,13 @@ pub(super) const ARGUMENT: &str = "--watchdog";
 pub(super) fn start(program: Pid, grace: Duration) -> io::Result<Child> {
     let mut command = Command::new(own_path()?);
     command.args([ARGUMENT, &program.to_string(), &grace.as_millis().to_string()]).process_group(0).kill_on_drop(true);
-    command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()
+    command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+
+    // It inherits the mask, and so outlives a signal that is sent to all of its supervisor's processes.
+    let mask = SigSet::all().thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
+    let spawned = command.spawn();
+    mask.thread_set_mask()?;
+    spawned
 }
 
 pub(super) fn run(mut arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {

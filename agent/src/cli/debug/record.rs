@@ -68,7 +68,7 @@ impl Recorder<'_> {
     /// # Errors
     /// Errors of writing.
     pub(super) async fn record(&self) -> io::Result<RecordingEnd> {
-        let mut stop = Signals::new(&[Signal::SIGINT, Signal::SIGTERM])?;
+        let mut stop = Signals::new(&[Signal::SIGINT, Signal::SIGTERM, Signal::SIGQUIT])?;
         let all = async {
             self.capture_static().await?;
             if self.wants(Target::Metrics) || self.wants(Target::Logs) {

@@ -286,6 +286,10 @@ async fn the_program_ends_with_a_killed_command_and_outlives_ctrl_z() {
         let has_both = || std::fs::read_to_string(&children).unwrap().split_whitespace().count() == 2;
         until("the watchdog", async || has_both().then_some(())).await;
 
+        let watchdog = std::fs::read_to_string(&children).unwrap().split_whitespace().last().unwrap().parse().unwrap();
+        for signal in [Signal::SIGHUP, Signal::SIGUSR1, Signal::SIGTERM] {
+            kill(Pid::from_raw(watchdog), signal).unwrap();
+        }
         lock.signal(Signal::SIGKILL);
         assert_eq!(lock.line().await.as_deref(), Some("term"), "{prefix}");
         assert_eq!(lock.line().await, None, "{prefix}");
@@ -296,6 +300,19 @@ async fn the_program_ends_with_a_killed_command_and_outlives_ctrl_z() {
     lock.signal(Signal::SIGTSTP);
     lock.done();
     assert_eq!(lock.ended().await, (0, String::new()));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sigquit_stops_the_program_and_releases_the_lock() {
+    let cluster = Cluster::new();
+    let agent = dev(&cluster).await;
+    let program = "ulimit -c 0; trap 'echo quit; exit' QUIT; echo in; while :; do sleep 0.05; done";
+    let mut lock = Lock::start(&agent, &["job", program]);
+    assert_eq!(lock.line().await.unwrap(), "in");
+    lock.signal(Signal::SIGQUIT);
+    assert_eq!(lock.line().await.unwrap(), "quit");
+    assert_eq!(lock.ended().await.0, 0);
+    assert_eq!(sessions(&cluster, &agent).await, [Value::Null; 0]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
