@@ -57,6 +57,7 @@ pub enum Source {
     Registrations,
     /// The enrolments that this server has refused.
     Enrolments,
+    AuditLog,
 }
 
 /// An active condition.

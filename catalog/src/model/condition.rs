@@ -286,6 +286,9 @@ kinds! {
     CheckFlapping "check-flapping" Warning "Check is flapping"
         "The status of a check [keeps changing](../services.md#damp-a-flapping-check)."
         "`lictor check history -node=NODE ID` shows the changes. Repair the instance, or damp the check with `failures_before_critical` or `check_flap_half_life`.";
+    AuditLost "audit-lost" Warning "Audit log incomplete"
+        "Within the last minute, a line of the [audit log](formats.md#audit-log) was lost."
+        "Free some space, or repair the disk or the directory's permissions. Logging resumes automatically, but the lost lines do not return.";
 }
 
 #[cfg(test)]

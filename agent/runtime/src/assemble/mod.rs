@@ -22,6 +22,7 @@ use crate::driver::effects::EffectRunner;
 use crate::driver::gossip::PendingResponses;
 use crate::driver::hub::Hub;
 use crate::handle::Handle;
+use crate::os::clock;
 use crate::os::open_files::OpenFiles;
 use crate::os::{service_manager, socket};
 use crate::probe::Prober;
@@ -32,14 +33,16 @@ use crate::remote::vault;
 use crate::storage::datadir::{self, DataDir};
 use crate::storage::wan_peers;
 use crate::storage::writer::LocalWriter;
-use crate::telemetry::audit::Audit;
+use crate::telemetry::audit::{Audit, AuditError};
 use crate::telemetry::log::LogHandle;
 use crate::telemetry::meter::Metric;
 use lictor_api::acl::Issuers;
 use lictor_api::ca::vault::Vault;
+use lictor_api::conditions::Source;
 use lictor_api::hub::Thresholds;
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
+use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_config::Resolved;
 use lictor_core::effect::ExitReason;
 use lictor_core::order::Reloaded;
@@ -85,10 +88,10 @@ pub(crate) async fn start(config: &Resolved, log: LogHandle) -> Result<RunningAg
     let _ = handle.meter.tls.set(Arc::clone(&tls));
     let hub = Hub::start(config.datacenter.clone(), Arc::clone(&handle)).map_err(StartError::Thread)?;
     let (reload_sender, reloads) = mpsc::channel(RELOADS_MAX);
-    let metered = Arc::clone(&handle);
-    let audit = Audit::create(config, move |count| metered.meter.count_each(Metric::AuditLost, count as u64))?;
+    let state = request_state(config);
+    let audit = open_audit_log(config, Arc::clone(&handle), Arc::clone(&state))?;
     let dispatcher = Arc::new(Dispatcher::new(DispatcherParts {
-        state: request_state(config),
+        state,
         handle: Arc::clone(&handle),
         hub: Arc::clone(&hub),
         client: Arc::clone(&client),
@@ -142,6 +145,15 @@ pub(crate) async fn start(config: &Resolved, log: LogHandle) -> Result<RunningAg
     Ok(RunningAgent { node_id, handle, endings: exit_receiver, reloads, live: reloadable, tasks, threads, data_dir })
 }
 
+/// The log's lost lines are counted, and raise a condition.
+fn open_audit_log(config: &Resolved, handle: Arc<Handle>, state: Arc<State>) -> Result<Option<Audit>, AuditError> {
+    Audit::create(config, move |count, cause| {
+        handle.meter.count_each(Metric::AuditLost, count as u64);
+        let condition = || Condition::new(ConditionKind::AuditLost, format!("lines are lost: {cause}"));
+        state.conditions().note_event(Source::AuditLog, condition, clock::now());
+    })
+}
+
 /// The state of the request path, with real clients for the services outside the cluster.
 pub(crate) fn request_state(config: &Resolved) -> Arc<State> {
     let issuers = Issuers::new(HttpTransport::default());
@@ -179,6 +191,10 @@ impl RunningAgent {
     /// Saves the client cache and stops once the local state is written. Returns `code`.
     pub(crate) async fn stop(mut self, code: ExitCode) -> ExitCode {
         let dispatcher = &self.live.dispatcher;
+        // First, since its last lines may need a server to name their tokens.
+        if let Some(audit) = &dispatcher.audit {
+            audit.close().await;
+        }
         dispatcher.followed.lock().mark_unsaved();
         tokio::task::block_in_place(|| cache::save(dispatcher));
 
@@ -194,7 +210,6 @@ impl RunningAgent {
         });
         // A stalled disk must not prevent the stop.
         let _ = tokio::time::timeout(STOP_TIMEOUT, joined).await;
-        tokio::task::block_in_place(|| dispatcher.audit.iter().for_each(Audit::flush));
         code
     }
 }

@@ -1,20 +1,29 @@
-//! Names the caller of a request for the audit log.
+//! Names the caller of a request for the audit log, and ends the request when the log closes.
 
 use super::dispatch::Dispatcher;
+use crate::os::task;
 use crate::telemetry::audit::{Audit, Line};
 use lictor_api::acl::{Caller, Principal};
-use lictor_api::call::{Call, Reply};
+use lictor_api::call::{Call, Method, Reply};
 use lictor_api::http::acl::{MISSING_RULE, is_unknown_token};
+use lictor_api::http::outcome;
 use lictor_api::http::route::{Permission, ServedBy};
 use lictor_api::http::routes::{self, Found};
 use lictor_dispatch::authorize;
 use lictor_dispatch::host::{Clock as _, Host as _, StateMachine as _};
 use std::mem;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
-use tokio::sync::Semaphore;
+use std::time::Duration;
+use tokio::sync::{Semaphore, watch};
+use tokio::task::JoinHandle;
 
 /// Bounds the lines that wait for a server to name their token.
 static LOOKUPS: Semaphore = Semaphore::const_new(1024);
+/// How long a line waits for that once the agent stops.
+const LAST_LOOKUP_TIME: Duration = Duration::from_secs(1);
+
+const STOPPING: &str = "the agent is stopping";
 
 /// Written when it is dropped: also if the client has gone before the response.
 pub(crate) struct AuditRecord {
@@ -24,6 +33,10 @@ pub(crate) struct AuditRecord {
     unresolved: Option<String>,
     /// Whether another server may know that token, and has not been asked yet.
     needs_lookup: bool,
+    /// Runs beside the request, since the token may be deleted right after the response.
+    early_lookup: Option<JoinHandle<Option<Arc<Caller>>>>,
+    only_reads: bool,
+    closing: watch::Receiver<bool>,
 }
 
 impl AuditRecord {
@@ -46,7 +59,26 @@ impl AuditRecord {
         let needs_lookup = !is_resolved
             && matches!(routes::find(host.facts(), call), Found::Route(route, _)
             if route.permission != Permission::Open && route.served_by != ServedBy::Agent);
-        Box::new(Self { host: Arc::clone(host), line, unresolved: (!is_resolved).then_some(secret), needs_lookup })
+        Box::new(Self {
+            host: Arc::clone(host),
+            line,
+            early_lookup: if needs_lookup && !audit.is_synchronous() { start_lookup(host, &secret) } else { None },
+            unresolved: (!is_resolved).then_some(secret),
+            needs_lookup,
+            only_reads: call.method == Method::Get,
+            closing: audit.closing(),
+        })
+    }
+
+    /// Awaits the execution of the request. An error is the response if the agent stops, after which no line could be written.
+    pub(crate) async fn unless_closing<T>(&mut self, execution: Pin<&mut impl Future<Output = T>>) -> Result<T, Reply> {
+        let has_no_effect = *self.closing.borrow() || self.only_reads;
+        tokio::select! {
+            biased;
+            _ = self.closing.wait_for(|is_closing| *is_closing) => {}
+            result = execution => return Ok(result),
+        }
+        Err(if has_no_effect { Reply::text(503, STOPPING) } else { outcome::unknown(STOPPING) })
     }
 
     pub(crate) async fn finish(mut self: Box<Self>, reply: &Reply) {
@@ -59,7 +91,7 @@ impl AuditRecord {
         if self.host.audit.as_ref().is_some_and(Audit::is_synchronous) && mem::take(&mut self.needs_lookup) {
             let token_accepted = matches!(reply.status, 200 | 404 | 409) || reply.header(MISSING_RULE).is_some();
             if token_accepted {
-                Box::pin(self.identify_at_leader()).await;
+                Box::pin(until_stop(self.closing.clone(), self.identify_at_leader())).await;
             }
         }
     }
@@ -72,14 +104,35 @@ impl AuditRecord {
         }
     }
 
-    /// Fills the agent's cache, so that the further requests of this token need no lookup.
-    async fn look_up(mut self) {
-        let Some(secret) = &self.unresolved else { return };
-        match authorize::resolve(&*self.host, &self.host.view(), secret).await {
-            Ok(Some(caller)) => self.line.identify(&caller),
-            Ok(None) | Err(_) => self.identify_at_leader().await,
+    async fn look_up(&mut self) {
+        if let Some(lookup) = self.early_lookup.take()
+            && let Ok(Some(caller)) = lookup.await
+        {
+            return self.line.identify(&caller);
         }
+        self.identify_at_leader().await;
     }
+}
+
+/// Also fills the agent's cache, so that the further requests of this token need no lookup.
+fn start_lookup(host: &Arc<Dispatcher>, secret: &str) -> Option<JoinHandle<Option<Arc<Caller>>>> {
+    let permit = LOOKUPS.try_acquire().ok()?;
+    let host = Arc::clone(host);
+    let secret = secret.to_owned();
+    Some(task::spawn(async move {
+        let _permit = permit;
+        authorize::resolve(&*host, &host.view(), &secret).await.ok().flatten()
+    }))
+}
+
+/// Gives a lookup up in time for its line to be written before the agent stops.
+async fn until_stop(mut closing: watch::Receiver<bool>, lookup: impl Future<Output = ()>) {
+    let mut lookup = pin!(lookup);
+    tokio::select! {
+        () = &mut lookup => return,
+        _ = closing.wait_for(|is_closing| *is_closing) => {}
+    }
+    let _elapsed = tokio::time::timeout(LAST_LOOKUP_TIME, lookup).await;
 }
 
 impl Drop for AuditRecord {
@@ -95,9 +148,17 @@ impl Drop for AuditRecord {
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
             && let Ok(permit) = LOOKUPS.try_acquire()
         {
-            let record = Self { host: Arc::clone(&self.host), line, unresolved: Some(secret), needs_lookup: false };
+            let mut record = Self {
+                host: Arc::clone(&self.host),
+                line,
+                unresolved: Some(secret),
+                needs_lookup: false,
+                early_lookup: self.early_lookup.take(),
+                only_reads: self.only_reads,
+                closing: self.closing.clone(),
+            };
             runtime.spawn(async move {
-                record.look_up().await;
+                until_stop(record.closing.clone(), record.look_up()).await;
                 drop(permit);
             });
             return;

@@ -4,8 +4,8 @@
 use super::change_log::{ChangeLog, LossError, Series};
 use super::log_file::LogFile;
 use crate::console::format;
-use crate::os::clock;
 use crate::os::throttle::throttled;
+use crate::os::{clock, task};
 use lictor_api::acl::{Caller, Principal};
 use lictor_api::call::{Call, Method, Reply};
 use lictor_api::http::acl::MISSING_RULE;
@@ -24,11 +24,15 @@ use std::io;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::watch;
 
 /// Consul's first API for ACLs named a token by its secret. Old clients still send these paths.
 const SECRET_PATHS: [&str; 3] = ["/v1/acl/clone/", "/v1/acl/destroy/", "/v1/acl/info/"];
 /// Where the log of changes is, in the data directory.
 const DIRECTORY: &str = "audit";
+/// How long a stop waits for the last lines, and then for the disk.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why an agent does not start with its audit log.
 #[derive(Debug, thiserror::Error)]
@@ -45,10 +49,15 @@ enum Sink {
     Changes(ChangeLog),
 }
 
+/// Gets the number of lines that are not written, and the cause.
+type LossHandler = dyn Fn(usize, &dyn Display) + Send + Sync;
+
 /// The files of the audit log.
 pub(crate) struct Audit {
     sink: Sink,
-    count_lost: Arc<dyn Fn(usize) + Send + Sync>,
+    on_loss: Arc<LossHandler>,
+    /// True once the agent stops. Each request that will have a line holds a receiver.
+    is_closing: watch::Sender<bool>,
 }
 
 impl fmt::Debug for Audit {
@@ -149,22 +158,22 @@ impl Line {
 }
 
 impl Audit {
-    /// `None` if there is no audit log. `count_lost` gets the number of lines that are not written.
+    /// `None` if there is no audit log. `on_loss` gets the number of lines that are not written, and the cause.
     pub(crate) fn create(
         config: &Resolved,
-        count_lost: impl Fn(usize) + Send + Sync + 'static,
+        on_loss: impl Fn(usize, &dyn Display) + Send + Sync + 'static,
     ) -> Result<Option<Self>, AuditError> {
-        let count_lost = Arc::new(count_lost);
+        let on_loss = Arc::new(on_loss);
         let sink = match (&config.audit, &config.data_dir) {
             (AuditConfig::Requests(files), _) => Sink::Requests(files.iter().map(open).collect::<Result<_, _>>()?),
             (AuditConfig::Changes, Some(data_dir)) => {
-                let count_lost = Arc::clone(&count_lost);
-                let report = move |count, error: LossError| report_loss(&*count_lost, count, error);
+                let on_loss = Arc::clone(&on_loss);
+                let report = move |count, error: LossError| report_loss(&*on_loss, count, error);
                 Sink::Changes(ChangeLog::start(data_dir.join(DIRECTORY), report).map_err(AuditError::Thread)?)
             }
             (AuditConfig::Changes, None) | (AuditConfig::Disabled, _) => return Ok(None),
         };
-        Ok(Some(Self { sink, count_lost }))
+        Ok(Some(Self { sink, on_loss, is_closing: watch::Sender::new(false) }))
     }
 
     /// Whether a response waits until its line is complete and written.
@@ -202,21 +211,30 @@ impl Audit {
             Sink::Requests(files) => {
                 let text = line.text();
                 for error in files.iter().filter_map(|file| lock(file).append(text.as_bytes()).err()) {
-                    report_loss(&*self.count_lost, 1, error);
+                    report_loss(&*self.on_loss, 1, error);
                 }
             }
             Sink::Changes(log) => {
                 if let Some(Err(error)) = line.series().map(|series| log.push(series, &line.text())) {
-                    report_loss(&*self.count_lost, 1, error);
+                    report_loss(&*self.on_loss, 1, error);
                 }
             }
         }
     }
 
-    /// Waits briefly for the lines that are queued, before the agent stops.
-    pub(crate) fn flush(&self) {
-        if let Sink::Changes(log) = &self.sink {
-            log.flush();
+    /// Becomes true when the agent stops, which then waits until it is dropped.
+    pub(crate) fn closing(&self) -> watch::Receiver<bool> {
+        self.is_closing.subscribe()
+    }
+
+    /// Ends the requests that will have a line, admits no further ones, and waits until all lines are written.
+    pub(crate) async fn close(&self) {
+        self.is_closing.send_replace(true);
+        let _elapsed = tokio::time::timeout(CLOSE_TIMEOUT, self.is_closing.closed()).await;
+        if let Sink::Changes(log) = &self.sink
+            && !task::blocking(|| log.flush(CLOSE_TIMEOUT))
+        {
+            tracing::error!("the last lines of the audit log may be lost: the disk is too slow for them");
         }
     }
 }
@@ -226,8 +244,8 @@ fn open(file: &AuditFile) -> Result<Mutex<LogFile>, AuditError> {
     opened.map(Mutex::new).map_err(|cause| AuditError::Sink { path: file.path.clone(), cause })
 }
 
-fn report_loss(count_lost: &dyn Fn(usize), count: usize, cause: impl Display) {
-    count_lost(count);
+fn report_loss(on_loss: &LossHandler, count: usize, cause: impl Display) {
+    on_loss(count, &cause);
     throttled!(error, "a line of the audit log is lost: {cause}");
 }
 

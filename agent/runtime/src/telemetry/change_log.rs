@@ -3,8 +3,11 @@
 //! Each series has its own queue and its own space, so a flood of one displaces nothing in another. A file is opened for
 //! each batch, so a restart continues it, and a directory that was deleted or unwritable recovers.
 
+use crate::os::clock;
 use crate::os::fs::{FileError, group_readable_file};
+use lictor_base::os::sync_directory_if_readable;
 use lictor_base::sync::lock;
+use lictor_base::time::Instant;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
@@ -15,7 +18,8 @@ use std::{fs, mem, thread};
 const FILE_MAX: usize = 4 << 20;
 /// The pause between batches, during which no request wakes the thread.
 const BATCH_INTERVAL: Duration = Duration::from_millis(20);
-const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a written line may wait for its sync. One for each batch would slow the log of consensus on the same disk.
+const SYNC_DELAY: Duration = Duration::from_secs(1);
 
 /// A group of rotated files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,10 +57,12 @@ pub(super) enum LossError {
     File(FileError),
 }
 
+/// Whole lines, for each series.
+type Batch = [Vec<u8>; Series::ALL.len()];
+
 #[derive(Debug, Default)]
 struct Queues {
-    /// Whole lines, for each series.
-    lines: [Vec<u8>; Series::ALL.len()],
+    lines: Batch,
     is_writing: bool,
     is_closed: bool,
 }
@@ -80,15 +86,12 @@ impl ChangeLog {
         let shared = Arc::<(Mutex<Queues>, Condvar)>::default();
         let log = Self(Arc::clone(&shared));
         thread::Builder::new().name("audit".to_owned()).spawn(move || {
-            while let Some(batch) = next_batch(&shared.0, &shared.1) {
-                for (series, lines) in Series::ALL.into_iter().zip(batch).filter(|(_, lines)| !lines.is_empty()) {
-                    if let Err(cause) = append(&directory, series, &lines) {
-                        let count = lines.split_inclusive(|byte| *byte == b'\n').count();
-                        report_loss(count, LossError::File(FileError::new(series.path(&directory, 0), cause)));
-                    }
-                }
+            let mut writer = Writer { directory, report_loss, unsynced: Default::default(), next_sync: None };
+            while let Some(batch) = next_batch(&shared.0, &shared.1, writer.next_sync) {
+                writer.write(batch, clock::now());
                 lock(&shared.0).is_writing = false;
                 shared.1.notify_all();
+                writer.sync_if_due(clock::now());
                 #[expect(clippy::disallowed_methods, reason = "the thread serves only this log")]
                 thread::sleep(BATCH_INTERVAL);
             }
@@ -113,10 +116,12 @@ impl ChangeLog {
         Ok(())
     }
 
-    /// Waits briefly until the queued lines are written.
-    pub(super) fn flush(&self) {
+    /// Waits until the queued lines are written. Returns false after the timeout.
+    pub(super) fn flush(&self, timeout: Duration) -> bool {
         let (queues, changed) = &*self.0;
-        drop(changed.wait_timeout_while(lock(queues), FLUSH_TIMEOUT, |queues| queues.is_writing || !queues.is_empty()));
+        let waited =
+            changed.wait_timeout_while(lock(queues), timeout, |queues| queues.is_writing || !queues.is_empty());
+        !waited.unwrap_or_else(PoisonError::into_inner).1.timed_out()
     }
 }
 
@@ -128,12 +133,63 @@ impl Drop for ChangeLog {
     }
 }
 
-/// Waits for lines; `None` once the log is closed and all are written.
-fn next_batch(queues: &Mutex<Queues>, changed: &Condvar) -> Option<[Vec<u8>; Series::ALL.len()]> {
+/// Waits for lines, or until the deadline. `None` once the log is closed and all are written.
+fn next_batch(queues: &Mutex<Queues>, changed: &Condvar, deadline: Option<Instant>) -> Option<Batch> {
+    let timeout = deadline.map_or(Duration::MAX, |deadline| deadline.since(clock::now()));
     let is_idle = |queues: &mut Queues| queues.is_empty() && !queues.is_closed;
-    let mut queues = changed.wait_while(lock(queues), is_idle).unwrap_or_else(PoisonError::into_inner);
+    let waited = changed.wait_timeout_while(lock(queues), timeout, is_idle);
+    let (mut queues, _) = waited.unwrap_or_else(PoisonError::into_inner);
     queues.is_writing = !queues.is_empty();
-    queues.is_writing.then(|| mem::take(&mut queues.lines))
+    (queues.is_writing || !queues.is_closed).then(|| mem::take(&mut queues.lines))
+}
+
+/// The thread's side.
+struct Writer<R> {
+    directory: PathBuf,
+    report_loss: R,
+    /// For each series, the number of lines that a power cut could lose.
+    unsynced: [usize; Series::ALL.len()],
+    next_sync: Option<Instant>,
+}
+
+impl<R: Fn(usize, LossError)> Writer<R> {
+    fn write(&mut self, batch: Batch, now: Instant) {
+        for (series, lines) in Series::ALL.into_iter().zip(batch).filter(|(_, lines)| !lines.is_empty()) {
+            let count = lines.split_inclusive(|byte| *byte == b'\n').count();
+            match append(&self.directory, series, &lines) {
+                Ok(()) => self.unsynced[series as usize] += count,
+                Err(cause) => self.report(series, count, cause),
+            }
+            self.next_sync.get_or_insert(now + SYNC_DELAY);
+        }
+    }
+
+    fn sync_if_due(&mut self, now: Instant) {
+        if self.next_sync.take_if(|due| *due <= now).is_none() {
+            return;
+        }
+        for (series, count) in Series::ALL.into_iter().zip(mem::take(&mut self.unsynced)) {
+            if count > 0
+                && let Err(cause) = sync(&self.directory, series)
+            {
+                self.report(series, count, cause);
+            }
+        }
+    }
+
+    fn report(&self, series: Series, count: usize, cause: io::Error) {
+        (self.report_loss)(count, LossError::File(FileError::new(series.path(&self.directory, 0), cause)));
+    }
+}
+
+/// Makes the current file of a series durable, with its name.
+fn sync(directory: &Path, series: Series) -> io::Result<()> {
+    match fs::File::options().append(true).open(series.path(directory, 0)) {
+        Ok(file) => file.sync_data().and_then(|()| sync_directory_if_readable(directory)),
+        // An operator has moved it away.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(error),
+    }
 }
 
 /// Writes all lines or none.
@@ -152,6 +208,7 @@ fn append(directory: &Path, series: Series, lines: &[u8]) -> io::Result<()> {
 }
 
 fn rotate(directory: &Path, series: Series) -> io::Result<()> {
+    sync(directory, series)?;
     for age in (0..series.old_files()).rev() {
         let path = series.path(directory, age);
         if path.exists() {
@@ -186,6 +243,27 @@ mod tests {
         let size = |name| fs::metadata(directory.join(name)).map(|file| file.len() as usize).ok();
         let sizes = ["denials.json", "denials.1.json", "denials.2.json"].map(size);
         assert_eq!(sizes, [Some(FILE_MAX / 2), Some(FILE_MAX), None]);
+    }
+
+    #[test]
+    fn lines_are_synced_after_a_delay_and_lost_if_that_fails() {
+        let scratch = tempfile::tempdir().unwrap();
+        let (losses, lost) = mpsc::channel();
+        let report_loss = move |count, _| losses.send(count).unwrap();
+        let directory = scratch.path().to_owned();
+        let mut writer = Writer { directory, report_loss, unsynced: Default::default(), next_sync: None };
+        let batch = || [b"one\ntwo\n".to_vec(), Vec::new(), Vec::new()];
+        let at = |delays| Instant(0) + SYNC_DELAY * delays;
+        writer.write(batch(), at(0));
+        writer.sync_if_due(at(1));
+
+        writer.write(batch(), at(2));
+        let path = Series::Changes.path(scratch.path(), 0);
+        fs::remove_file(&path).and_then(|()| fs::create_dir(&path)).unwrap();
+        writer.sync_if_due(at(2));
+        assert_eq!(lost.try_recv().ok(), None);
+        writer.sync_if_due(at(3));
+        assert_eq!(lost.try_recv(), Ok(2));
     }
 
     #[test]

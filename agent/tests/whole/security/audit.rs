@@ -1,7 +1,8 @@
 //! The audit log.
 
-use crate::support::cluster::{Agent, Cluster, send_request, until};
+use crate::support::cluster::{Agent, Cluster, send_request, until, write};
 use crate::support::production::Secure;
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 const SECRET: &str = "6d7f0c11-3c3c-4c3c-8c3c-3c3c3c3c3c3c";
@@ -186,4 +187,36 @@ async fn an_invited_agent_logs_who_has_changed_what_and_nothing_routine() {
     assert!(
         text.contains(token["AccessorID"].as_str().unwrap()) && !text.contains(SECRET) && !text.contains("aHVudGVyMg")
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stop_logs_the_writes_that_are_under_way() {
+    let cluster = Cluster::new();
+    let server = cluster.agent(1, "s1", &["-server", "-bootstrap"]);
+    let join = format!("-retry-join={}", server.ip);
+    let mut client = cluster.agent(2, "c1", &[&join, "-hcl=audit { enabled = true } leave_on_terminate = false"]);
+    until("a write", async || (cluster.put(&client, "/v1/kv/first", "").await.ok()?.0 == 200).then_some(())).await;
+
+    // A registration takes effect at once, and its response then waits for the server.
+    server.signal(Signal::SIGSTOP);
+    let path = "/v1/agent/service/register";
+    tokio::spawn(cluster.http.put(client.url(path)).body(r#"{"Name": "late"}"#).send());
+    until("the service", async || (cluster.get(&client, "/v1/agent/service/late").await.ok()?.0 == 200).then_some(()))
+        .await;
+    client.stop().await;
+
+    assert!(series(&client, "changes").iter().any(|line| line["path"] == path), "{}", client.log());
+}
+
+#[tokio::test]
+async fn lost_lines_raise_a_condition() {
+    let cluster = Cluster::new();
+    let agent = cluster.agent(1, "s1", &["-server", "-bootstrap", "-hcl=audit { enabled = true }"]);
+    cluster.leader(std::slice::from_ref(&agent)).await;
+    write(&agent.dir.join("audit"), "no directory");
+    until("the condition", async || {
+        cluster.put(&agent, "/v1/kv/key", "").await.ok()?;
+        cluster.get(&agent, "/v1/health/troubles").await.ok()?.1.contains("audit-lost").then_some(())
+    })
+    .await;
 }

@@ -269,18 +269,14 @@ async fn serve_request(request: Request<Incoming>, connection: &Connection) -> H
         connection.progress.begin(may_wait(&head));
     }
 
-    let audit = dispatcher.begin_audit(&call).await;
-    let mut reply = match connection.transport.permit().map(ConnectionPermit::port) {
-        Some(Port::Shared) => dispatcher.serve_shared(call).await,
-        Some(Port::Ordinary) | None => dispatcher.serve(call).await,
-    };
-    let mut stream = None;
-    if let Some(source) = reply.stream.take() {
-        match open_stream(source, streamed, &mut reply, dispatcher).await {
-            Ok(body) => stream = Some(body),
-            Err(complete) => reply = answer::finish(complete, facts),
+    let mut audit = dispatcher.begin_audit(&call).await;
+    let execution = pin!(execute(call, streamed, connection));
+    let (reply, stream) = match &mut audit {
+        Some(record) => {
+            record.unless_closing(execution).await.unwrap_or_else(|reply| (answer::finish(reply, facts), None))
         }
-    }
+        None => execution.await,
+    };
     if let Some(line) = audit {
         line.finish(&reply).await;
     }
@@ -294,6 +290,21 @@ async fn serve_request(request: Request<Incoming>, connection: &Connection) -> H
         // No compression: it would hold lines back until more of them follow.
         Some(body) => respond(reply, false).map(|_empty| Either::Right(body)),
         None => respond(reply, gzip),
+    }
+}
+
+/// Returns the reply, and its body if that is streamed.
+async fn execute(call: Call, streamed: Option<Incoming>, connection: &Connection) -> (Reply, Option<StreamedBody>) {
+    let dispatcher = &connection.dispatcher;
+    let mut reply = match connection.transport.permit().map(ConnectionPermit::port) {
+        Some(Port::Shared) => dispatcher.serve_shared(call).await,
+        Some(Port::Ordinary) | None => dispatcher.serve(call).await,
+    };
+
+    let Some(source) = reply.stream.take() else { return (reply, None) };
+    match open_stream(source, streamed, &mut reply, dispatcher).await {
+        Ok(body) => (reply, Some(body)),
+        Err(complete) => (answer::finish(complete, &dispatcher.handle.facts), None),
     }
 }
 
