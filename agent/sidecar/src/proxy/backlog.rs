@@ -7,8 +7,8 @@ use super::connections::{Owner, Undelivered};
 use bytes::Bytes;
 use futures_util::task::AtomicWaker;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
-use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::task::{Context, Poll};
 
 /// Below 16 KiB, since hyper doubles its buffer after a read that fills it.
@@ -22,7 +22,7 @@ const WEIGHT_MIN: usize = 1024;
 /// Smaller chunks are messages. They are written at once, and so do not count as undelivered.
 const BULK_MIN: usize = 4096;
 
-/// The number of backlogs in this process that have had more than messages.
+/// The number of backlogs in this process that have had a [`SMALL_CHUNK`] in total, in pieces of any size.
 static TRANSFERS: AtomicUsize = AtomicUsize::new(0);
 
 /// How many bytes one read may return, and one writer may hold, at present.
@@ -34,14 +34,15 @@ pub(super) fn chunk_max() -> usize {
 #[derive(Default)]
 pub(super) struct Backlog {
     bytes: AtomicUsize,
-    is_transfer: AtomicBool,
+    /// Includes what was written, up to the first [`SMALL_CHUNK`].
+    total: AtomicUsize,
     waker: AtomicWaker,
 }
 
 impl Backlog {
     pub(super) fn add(&self, weight: usize) {
         self.bytes.fetch_add(weight, SeqCst);
-        if weight >= BULK_MIN && !self.is_transfer.swap(true, Relaxed) {
+        if self.total.load(Relaxed) < SMALL_CHUNK && self.total.fetch_add(weight, Relaxed) + weight >= SMALL_CHUNK {
             TRANSFERS.fetch_add(1, Relaxed);
         }
     }
@@ -59,7 +60,7 @@ impl Backlog {
 
 impl Drop for Backlog {
     fn drop(&mut self) {
-        if *self.is_transfer.get_mut() {
+        if *self.total.get_mut() >= SMALL_CHUNK {
             TRANSFERS.fetch_sub(1, Relaxed);
         }
     }

@@ -65,6 +65,8 @@ pub(super) struct Body {
     reader: Option<Box<dyn Reader>>,
     /// Set once a streamed body is being sent.
     backlog: Option<Arc<Backlog>>,
+    /// While set, it is read even without capacity, so that its reader does not blame the sender for the recipient's delay.
+    awaits_sender: bool,
     /// Set except while it waits for its sender.
     pub(super) undelivered: Option<Undelivered>,
 }
@@ -169,11 +171,12 @@ impl hyper::body::Body for Body {
     type Error = BodyError;
 
     fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> NextFrame {
-        if !self.is_complete() {
+        if !self.is_complete() && !self.awaits_sender {
             ready!(self.backlog.get_or_insert_default().poll_capacity(context));
         }
 
         let frame = self.next_frame(context);
+        self.awaits_sender = frame.is_pending();
         let Self { undelivered: Some(undelivered), backlog, .. } = &mut *self else { return frame };
         undelivered.set(frame.is_ready());
         frame.map_ok(|frame| frame.map_data(|data| backlog::track(data, undelivered.owner(), backlog.as_ref())))

@@ -75,16 +75,21 @@ async fn read_until(stream: &mut TcpStream, end: &str) -> String {
 }
 
 /// Writes until the sidecar has taken nothing for a while.
-async fn fill(stream: &mut TcpStream) {
-    static CHUNK: [u8; 256 << 10] = [0; _];
-    socket2::SockRef::from(&*stream).set_send_buffer_size(CHUNK.len()).unwrap();
-    while let Ok(written) = tokio::time::timeout(Duration::from_millis(500), stream.write(&CHUNK)).await {
+async fn fill(stream: &mut TcpStream, data: &[u8]) {
+    socket2::SockRef::from(&*stream).set_send_buffer_size(data.len()).unwrap();
+    while let Ok(written) = tokio::time::timeout(Duration::from_millis(500), stream.write_all(data)).await {
         written.unwrap();
     }
 }
 
 #[tokio::test]
 async fn stalled_downloads_and_uploads_take_little_memory() {
+    assert_small_transfers("content-length: 9000000000", &vec![0; 256 << 10]).await;
+    let chunk = [b"400\r\n", &[0; 1024][..], b"\r\n"].concat();
+    assert_small_transfers("transfer-encoding: chunked", &chunk.repeat(256)).await;
+}
+
+async fn assert_small_transfers(framing: &str, data: &[u8]) {
     const PAIRS: usize = 50;
     let setup = Setup::new().await;
     let before = setup.memory_kib();
@@ -93,16 +98,16 @@ async fn stalled_downloads_and_uploads_take_little_memory() {
     let mut recipients = Vec::new();
     for _ in 0..PAIRS {
         let (downloader, mut source) = setup.request(GET).await;
-        source.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 9000000000\r\n\r\n").await.unwrap();
+        source.write_all(format!("HTTP/1.1 200 OK\r\n{framing}\r\n\r\n").as_bytes()).await.unwrap();
         let (uploader, sink) =
-            setup.request(b"POST / HTTP/1.1\r\nhost: api\r\ncontent-length: 9000000000\r\n\r\n").await;
+            setup.request(format!("POST / HTTP/1.1\r\nhost: api\r\n{framing}\r\n\r\n").as_bytes()).await;
         senders.extend([source, uploader]);
         recipients.extend([downloader, sink]);
     }
-    join_all(senders.iter_mut().map(fill)).await;
+    join_all(senders.iter_mut().map(|sender| fill(sender, data))).await;
 
     let each = (setup.memory_kib() - before) / (2 * PAIRS);
-    assert!(each < 200, "{each} KiB for each transfer");
+    assert!(each < 200, "{each} KiB for each transfer with {framing}");
 }
 
 #[tokio::test]
