@@ -5,6 +5,7 @@
 
 use crate::os::{clock, exhaustion, socket};
 use lictor_base::sync::lock;
+use socket2::{Domain, Socket, Type};
 use std::collections::{HashMap, HashSet};
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs as _};
@@ -18,8 +19,7 @@ const THREADS: usize = 256;
 const SLOW: Duration = Duration::from_secs(1);
 const SLOW_NAMES_MAX: usize = 16_384;
 
-static SYSTEM: LazyLock<Arc<Resolver>> =
-    LazyLock::new(|| Resolver::new(|name| Ok((name, 0).to_socket_addrs()?.collect())));
+static SYSTEM: LazyLock<Arc<Resolver>> = LazyLock::new(|| Resolver::new(system_addresses));
 
 type Addresses = io::Result<Vec<SocketAddr>>;
 type Lookup = watch::Receiver<Option<Addresses>>;
@@ -42,6 +42,14 @@ pub(crate) async fn lookup_address(address: &str, wait: Duration) -> Addresses {
     let invalid = || io::Error::new(io::ErrorKind::InvalidInput, "the address is not of the form host:port");
     let (host, port) = lictor_config::dial::host_and_port(address).ok_or_else(invalid)?;
     lookup(host, port, wait).await
+}
+
+/// glibc reports an unknown name if it cannot open its own files, so a new socket shows whether that is the cause.
+fn system_addresses(name: &str) -> Addresses {
+    (name, 0).to_socket_addrs().map(Iterator::collect).map_err(|error| {
+        let probe = Socket::new(Domain::IPV4, Type::DGRAM, None);
+        probe.err().filter(|cause| exhaustion::of(cause).is_some()).unwrap_or(error)
+    })
 }
 
 struct Resolver {

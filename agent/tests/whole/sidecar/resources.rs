@@ -21,12 +21,14 @@ struct Setup {
 }
 
 impl Setup {
-    async fn new() -> Self {
+    /// The instances are registered under `host`, or under their IP address.
+    async fn new(host: Option<&str>) -> Self {
         let cluster = Cluster::new();
         let agent = cluster.agent(1, "dev", &["-dev"]);
         cluster.leader(std::slice::from_ref(&agent)).await;
+        let address = host.map_or_else(|| agent.ip.to_string(), str::to_owned);
         let register = async |port: u16| {
-            let service = json!({"Name": "api", "ID": port.to_string(), "Address": agent.ip, "Port": port});
+            let service = json!({"Name": "api", "ID": port.to_string(), "Address": address, "Port": port});
             assert_eq!(cluster.put(&agent, "/v1/agent/service/register", service.to_string()).await.unwrap().0, 200);
             TcpListener::bind((agent.ip, port)).await.unwrap()
         };
@@ -91,7 +93,7 @@ async fn stalled_downloads_and_uploads_take_little_memory() {
 
 async fn assert_small_transfers(framing: &str, data: &[u8]) {
     const PAIRS: usize = 50;
-    let setup = Setup::new().await;
+    let setup = Setup::new(None).await;
     let before = setup.memory_kib();
 
     let mut senders = Vec::new();
@@ -112,13 +114,21 @@ async fn assert_small_transfers(framing: &str, data: &[u8]) {
 
 #[tokio::test]
 async fn a_lack_of_open_files_ejects_no_instance() {
-    let setup = Setup::new().await;
-    let (mut client, mut instance) = setup.request(GET).await;
-    instance.write_all(b"HTTP/1.1 204 No Content\r\nconnection: close\r\n\r\n").await.unwrap();
+    for host in [None, Some("localhost")] {
+        assert_no_ejection_without_files(&Setup::new(host).await).await;
+    }
+}
+
+async fn assert_no_ejection_without_files(setup: &Setup) {
+    // The sidecar answers this itself, so it has the connection, and has resolved no name yet.
+    let mut client = TcpStream::connect((setup.agent.ip, 9000)).await.unwrap();
+    client.write_all(b"CONNECT api:80 HTTP/1.1\r\nhost: api\r\n\r\n").await.unwrap();
     read_until(&mut client, "\r\n\r\n").await;
+    read_until(&mut client, "\n").await;
 
     let pid = setup.sidecar.child.id().cast_signed();
-    let (mut soft, mut hard) = (0, 0);
+    let mut soft = 0;
+    let mut hard = 0;
     prlimit(pid, Resource::NOFILE, None, Some((&mut soft, &mut hard))).unwrap();
     prlimit(pid, Resource::NOFILE, Some((0, hard)), None).unwrap();
     for _ in 0..20 {
