@@ -25,6 +25,8 @@ use uuid::Uuid;
 /// Bytes of rows that are staged in one step: large compared to the cost of a step, small compared to the limit of a
 /// message.
 const STEP: usize = 1 << 20;
+/// As [`STEP`], for edits. The leader decodes those of a follower, and bounds the number of values in a request.
+const EDITS_STEP: usize = 256 << 10;
 /// How long the response waits for the leader to create the configured tokens again. Other tokens never return.
 const TOKENS_TIMEOUT: Duration = Duration::from_secs(1);
 const TOKENS_POLL: Duration = Duration::from_millis(20);
@@ -238,11 +240,12 @@ pub(super) fn steps(edits: Vec<Edit>) -> Vec<Vec<Edit>> {
     let mut step = Vec::new();
     let mut bytes = 0;
     for edit in edits {
-        if bytes >= STEP {
+        let size = edit.size();
+        if bytes > 0 && bytes + size > EDITS_STEP {
             steps.push(std::mem::take(&mut step));
             bytes = 0;
         }
-        bytes += edit.size();
+        bytes += size;
         step.push(edit);
     }
     steps.push(step);
@@ -348,6 +351,22 @@ pub async fn await_tokens<H: Host>(host: &H, token: &str) {
     for token in [token, &host.resolver().secret_for_dns()] {
         while host.now() < deadline && authorize::identify(host, &host.view(), token).await.is_err() {
             host.pause(TOKENS_POLL, host.leadership()).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lictor_api::rpc::{decode_request, encode};
+
+    #[test]
+    fn a_leader_can_decode_every_step_of_small_edits() {
+        let steps = steps(vec![Edit::RaiseSequence(u64::MAX); 100_000]);
+        assert_eq!(steps.iter().map(Vec::len).sum::<usize>(), 100_000);
+        for edits in steps {
+            let command = Command::Restore(RestoreCommand::StageEdits { id: u64::MAX, number: 0, edits });
+            assert!(decode_request::<Command>(&encode(&command)).is_ok());
         }
     }
 }
