@@ -106,7 +106,7 @@ pub static DECODERS: &[Decoder] = &[
     decoder("gossip_packet", gossip::malformed::packet, gossip::malformed::packets, 512, 256),
     decoder("gossip_request", gossip::malformed::request, gossip::malformed::requests, 512, 256),
     decoder("grpc_health", probe::malformed::grpc_health, by_hand, 16, 1),
-    decoder("http_call", request::call, by_hand, 544, 544),
+    decoder("http_call", request::call, by_hand, 560, 544),
     decoder("http_json", request::json, by_hand, 64, 1024),
     decoder("http_request_line", text::request_line, by_hand, 16, 64),
     decoder("http_traffic", request::traffic, by_hand, 1024, 1024),

@@ -56,7 +56,8 @@ fn many_of_one_thing_are_read_once_each() {
         check("http_call", call.as_bytes(), false);
     }
     let tags = list("PUT /v1/agent/service/register\n\n{\"Name\":\"w\",\"Tags\":[", "\"t\"", "]}");
-    check("http_call", tags.as_bytes(), true);
+    check("http_call", tags.as_bytes(), false);
+    check("http_call", tags.replacen("\"t\",", "", MANY - 5_000).as_bytes(), true);
     let checks = list("PUT /v1/agent/service/register\n\n{\"Name\":\"w\",\"Checks\":[", r#"{"TTL":"1s"}"#, "]}");
     check("http_call", checks.as_bytes(), true);
     check("http_call", format!("GET /v1/catalog/nodes?{}\n\n", "stale&".repeat(5_000)).as_bytes(), true);
