@@ -637,8 +637,8 @@ mod tests {
             format!("{:?}", config::load(&AgentArgs { fragments, ..AgentArgs::default() }, &host).expect("valid"))
         };
         let bare = loaded(String::new());
-        // The reference says what it means to set these two at all.
-        let exceptions = ["backups.retain", "limits.http_max_conns_per_client"];
+        // The reference says what it means to set these at all.
+        let exceptions = ["acl.default_policy", "backups.retain", "limits.http_max_conns_per_client"];
 
         for &(path, kind, effect, _) in TABLE {
             if let Works(default) = effect
