@@ -638,7 +638,8 @@ mod tests {
         };
         let bare = loaded(String::new());
         // The reference says what it means to set these at all.
-        let exceptions = ["acl.default_policy", "backups.retain", "limits.http_max_conns_per_client"];
+        let exceptions =
+            ["acl.default_policy", "acl_default_policy", "backups.retain", "limits.http_max_conns_per_client"];
 
         for &(path, kind, effect, _) in TABLE {
             if let Works(default) = effect
