@@ -17,9 +17,9 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 /// Maximum cost of the edits in one entry. It decides what an entry does, so it never changes.
-const COST_MAX: usize = 50_000;
+const COST_MAX: usize = 10_000;
 /// The cost of an edit of an external node. Any other costs 1.
-const NODE_EDIT_COST: usize = 50;
+const NODE_EDIT_COST: usize = 10;
 
 /// The write of one row. With `existed`, the base has a version of the row.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
