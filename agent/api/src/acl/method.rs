@@ -9,7 +9,7 @@ use serde_json::Value;
 /// Why an auth method cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum AuthMethodError {
-    #[error("Type should be one of: [aws-iam jwt kubernetes]")]
+    #[error("Type should be one of: [jwt kubernetes]")]
     Type,
     #[error("the type \"aws-iam\" is not supported by lictor: use jwt or kubernetes")]
     AwsIam,
