@@ -2,11 +2,38 @@
 
 use lictor_base::backoff::Backoff;
 use lictor_base::rng::Rng;
-use lictor_client::{ClientError, ProblemLog};
+use lictor_base::time::Instant;
+use lictor_client::{Agent, ClientError, ProblemLog, Request, Response};
 use lictor_runtime::os::clock;
 use std::time::Duration;
 
 pub(crate) const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
+
+/// Names the service for which the mesh looks up instances, as the upstreams outside the mesh do. The agent then knows who
+/// needs them.
+pub(crate) struct MeshLookups<'a, A> {
+    pub(crate) agent: &'a A,
+    pub(crate) caller: Option<&'a str>,
+}
+
+impl<A: Agent> Agent for MeshLookups<'_, A> {
+    fn send(&self, request: Request) -> impl Future<Output = Result<Response, ClientError>> {
+        let caller = if request.path.starts_with("/v1/health/") { self.caller } else { None };
+        self.agent.send(request.queries(caller.map(|name| ("caller", name.to_owned()))))
+    }
+
+    fn now(&self) -> Instant {
+        self.agent.now()
+    }
+
+    fn sleep(&self, span: Duration) -> impl Future<Output = ()> {
+        self.agent.sleep(span)
+    }
+
+    fn token_version(&self) -> u64 {
+        self.agent.token_version()
+    }
+}
 
 /// Logs the error of a repeated request when it first appears, and when it ends.
 pub(crate) struct FailureLog {

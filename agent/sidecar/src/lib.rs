@@ -104,6 +104,7 @@ impl Sidecar {
 
         let (phase, phases) = watch::channel(if early_exit.is_some() { Phase::Stopped } else { Phase::Starting });
         let context = MeshContext::new(settings, &self.proxy);
+        let in_mesh = agent::MeshLookups { agent, caller: settings.service.as_ref().map(|service| &*service.name) };
         let supervision = async {
             if let Some(code) = early_exit {
                 return Ok(code);
@@ -112,7 +113,7 @@ impl Sidecar {
             let mut supervisor =
                 Supervisor { settings, proxy: &self.proxy, events: &mut events, phase: &phase, deadline: None };
             // It outlives the supervision, since its listeners may hold data.
-            let mut mesh = settings.mesh.as_ref().map(|source| Mesh::new(agent, source, &context, &status));
+            let mut mesh = settings.mesh.as_ref().map(|source| Mesh::new(&in_mesh, source, &context, &status));
             let code = match &mut mesh {
                 Some(mesh) => self.supervise_in_mesh(agent, &mut supervisor, mesh).await,
                 None => supervisor.run(self.program.as_ref()).await,
@@ -129,7 +130,7 @@ impl Sidecar {
         let watches = join_all(self.proxy.upstreams().map(|upstream| discovery::watch(agent, upstream)));
         let lookups = async {
             match &self.proxy.registry.names {
-                Some(names) if settings.mesh.is_some() => mesh::names::maintain(agent, &context, names).await,
+                Some(names) if settings.mesh.is_some() => mesh::names::maintain(&in_mesh, &context, names).await,
                 Some(names) => lookup::maintain(agent, settings, &self.proxy, names).await,
                 None => {}
             }

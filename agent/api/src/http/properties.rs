@@ -29,6 +29,8 @@ pub enum Property {
     Failover,
     /// The route looks up one service, so a blocking query shows that its client depends on that service.
     Dependency,
+    /// As [`Self::Dependency`], for the look-up of a service's proxies.
+    MeshDependency,
     /// A write may change DNS answers, which the agent that forwarded it must show at once.
     ChangesDns,
     /// A server without a leader serves `?cached` from its own state.

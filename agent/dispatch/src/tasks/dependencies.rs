@@ -44,6 +44,8 @@ const EVICTION_INTERVAL: Duration = Duration::from_secs(10);
 const NAME_MAX: usize = 255;
 /// How often the leader looks after the services that have lost their last instance.
 const LOSSES_INTERVAL: Duration = Duration::from_secs(10);
+/// Where proxies look up a service.
+const MESH_PATH: &str = "/v1/health/connect/";
 
 /// The services that clients on this node have looked up.
 #[derive(Debug, Default)]
@@ -85,7 +87,10 @@ impl Dependencies {
     /// Returns a guard for the duration of a request. A blocking query for a service without instances can wait for
     /// minutes, and its caller counts as asking meanwhile.
     pub fn begin_read(&self, call: &Call, claimed: Option<&str>) -> impl Send + use<> {
-        match ["/v1/health/service/", "/v1/catalog/service/"].iter().find_map(|path| call.path.strip_prefix(path)) {
+        match ["/v1/health/service/", "/v1/catalog/service/", MESH_PATH]
+            .iter()
+            .find_map(|path| call.path.strip_prefix(path))
+        {
             Some(service) if call.params.has("index") && claimed != Some("") => lock(&self.misses).hold(service),
             _ => Vec::new(),
         }
@@ -124,14 +129,23 @@ impl Dependencies {
         });
 
         let delay = if claimed.is_some() { DELAY } else { OBSERVER_DELAY };
-        match identified.filter(|name| name.len() <= NAME_MAX) {
-            Some(name) if has_instances => self.record_hit(Attribution::Service(name), service, delay, host.now()),
-            Some(name) => self.record_miss(Attribution::Service(name), service, delay, host.now()),
-            None if call.source.is_none() => {}
-            None if !has_instances => self.record_miss(by_address, service, delay, host.now()),
+        // The agent itself reads for Envoy.
+        let is_for_envoy = claimed.is_none() && call.path.starts_with(MESH_PATH);
+        let by = match identified.filter(|name| name.len() <= NAME_MAX) {
+            Some(name) => Attribution::Service(name),
+            None if call.source.is_none() && !is_for_envoy => return,
             // A single read may come from an operator.
-            None if is_blocking => self.record_hit(by_address, service, delay, host.now()),
-            None => {}
+            None if has_instances && !is_blocking => return,
+            None => by_address,
+        };
+
+        if !has_instances {
+            self.record_miss(by, service, delay, host.now());
+        } else if !is_for_envoy {
+            self.record_hit(by, service, delay, host.now());
+        } else if let Some(dependency) = dependency(by, service) {
+            // Gateways and transparent proxies watch services that they never call, so this only ends a miss.
+            lock(&self.misses).record_hit(&dependency, delay, host.now());
         }
     }
 

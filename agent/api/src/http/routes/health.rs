@@ -5,7 +5,8 @@ use super::responses::INVALID_REQUEST;
 use crate::call::Method;
 use crate::http::openapi::{json, list, one, param};
 use crate::http::properties::Property::{
-    ClientCache, Dependency, Discovery, ManyNodes, NoIndex, OneNode, Report, ServerCache, Troubles, Urgent,
+    ClientCache, Dependency, Discovery, ManyNodes, MeshDependency, NoIndex, OneNode, Report, ServerCache, Troubles,
+    Urgent,
 };
 use crate::http::route::Permission::{Filtered, ReadTersely};
 use crate::http::route::ServedBy::Catalog;
@@ -26,10 +27,10 @@ pub(super) const ROUTES: &[Route] = &[
     get("/v1/health/connect/{service}", ReadTersely(Resource::Service), Catalog, health::native)
         .says(
             "The proxies, native instances and terminating gateways of a service, each with its node and its checks",
-            &[param::READ, param::FILTER, param::NEAR, param::META, param::TAG, param::PASSING],
+            &[param::READ, param::FILTER, param::NEAR, param::META, param::TAG, param::PASSING, param::CALLER],
             list::<HealthEntry<'_>>(),
         )
-        .with(&[NoIndex, Discovery, ServerCache, ClientCache, ManyNodes]),
+        .with(&[NoIndex, Discovery, MeshDependency, ServerCache, ClientCache, ManyNodes]),
     get("/v1/health/ingress/{service}", ReadTersely(Resource::Service), Catalog, mesh::ingress)
         .says(
             "The ingress gateways of a service, each with its node and its checks",

@@ -218,7 +218,7 @@ impl Dispatcher {
     fn record_dependency(&self, route: &Route, call: &Call, reply: &Reply, claimed: Option<&str>) {
         if reply.status == 200
             && self.handle.facts.config.ui.dependencies
-            && route.has(Property::Dependency)
+            && (route.has(Property::Dependency) || route.has(Property::MeshDependency))
             && let Some(service) = route.pattern.id_in(&call.path)
             && let Ok(service) = percent_decode_str(service).decode_utf8()
         {
