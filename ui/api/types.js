@@ -27,6 +27,7 @@
  * @property {string} Service
  * @property {string[]} Tags
  * @property {string} [Kind] A kind such as `connect-proxy`; absent for an ordinary service.
+ * @property {string} [ProxyOf] The service that a proxy stands for.
  * @property {string} [Source] The value of the metadata key `external-source`.
  * @property {Pick<Check, 'CheckID' | 'Name' | 'ServiceID' | 'Output'>} [Check] The worst check, unless all pass.
  *   The agent truncates its output.
@@ -121,6 +122,7 @@
  * @property {string} [Condition] A stable name, such as `disk-full`.
  * @property {InstanceAddress[]} [Instances] The failing instances.
  * @property {number} [Of] The service's total number of instances.
+ * @property {boolean} [OfProxies] Whether the check is one of the instances' proxies.
  * @property {string[]} [Touches] Services on the failing node.
  * @property {string[]} [AskedBy] Dependent services.
  * @property {string[]} [ProbablyAskedBy] The services in `AskedBy` whose dependence is only inferred.

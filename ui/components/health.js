@@ -9,7 +9,7 @@ import { statusIcon } from './status.js';
 
 /** @import { Health, Instance, Trouble } from '../api/types.js' */
 
-/** @typedef {{name: string, instances: Instance[], health: Health}} Service */
+/** @typedef {{name: string, instances: Instance[], health: Health, isProxy: boolean}} Service */
 
 /** @type {Health[]} Worst first. */
 export const HEALTHS = ['down', 'maintenance', 'missing', 'degraded', 'unknown', 'healthy'];
@@ -47,6 +47,15 @@ function affectedServices({ Kind: kind, Node: node = '', Service: service, Touch
 }
 
 /**
+ * The service whose health and troubles apply to the instances with this name. Proxies have those of their destination.
+ * @param {string} name
+ * @param {Instance[]} instances
+ */
+export function ownerOf(name, instances) {
+  return instances.at(0)?.ProxyOf ?? name;
+}
+
+/**
  * @param {string} service
  * @returns {Health}
  */
@@ -71,7 +80,10 @@ export function allServices() {
       groups.set(name, []);
     }
   }
-  const services = Array.from(groups, ([name, instances]) => ({ name, instances, health: healthOf(name) }));
+  const services = Array.from(groups, ([name, instances]) => {
+    const owner = ownerOf(name, instances);
+    return { name, instances, health: healthOf(owner), isProxy: owner !== name };
+  });
   return services.sort((left, right) => compareServices(left, right) || compareNames(left.name, right.name));
 }
 

@@ -114,8 +114,9 @@ export function briefTroubleCard(trouble) {
 }
 
 /** @param {Trouble} trouble */
-function extent({ Instances: failing, Of: total }) {
-  return total ? `${failing?.length ?? 0} of ${pluralize(total, 'instance')}` : undefined;
+function extent({ Instances: failing, Of: total, OfProxies: isOfProxies }) {
+  const prefix = isOfProxies ? 'proxy of ' : '';
+  return total ? `${prefix}${failing?.length ?? 0} of ${pluralize(total, 'instance')}` : undefined;
 }
 
 /** @param {Trouble} trouble */

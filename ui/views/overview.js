@@ -51,7 +51,7 @@ export function overviewView() {
   if (!workloads.length && !maintenance.length && isAllWell()) {
     return emptyCatalog();
   }
-  const services = allServices();
+  const services = allServices().filter((service) => !service.isProxy);
   const totals = [
     pluralize(services.length, 'service'),
     pluralize(instances.length, 'instance'),

@@ -15,7 +15,7 @@ import {
   section,
   textLink,
 } from '../components/elements.js';
-import { healthLabel, healthOf, troublesOf } from '../components/health.js';
+import { healthLabel, healthOf, ownerOf, troublesOf } from '../components/health.js';
 import { instanceTable } from '../components/instance-table.js';
 import { intentionDecision, intentionLink } from '../components/intention-table.js';
 import { routeDiagram } from '../components/routes.js';
@@ -38,8 +38,9 @@ const MAX_CALLING_NODES = 20;
 export function serviceView(name) {
   const trail = breadcrumbs([pageUrl('services'), 'Services']);
   const instances = instancesOf(name);
-  const heading = html('h1', name, ' ', healthLabel(healthOf(name)));
-  const troubles = sharedTroubles(name, instances);
+  const owner = ownerOf(name, instances);
+  const heading = html('h1', name, ' ', healthLabel(healthOf(owner)));
+  const troubles = sharedTroubles(owner, instances);
   const cards = troubleCards(troubles, briefTroubleCard);
   if (!instances.length) {
     return [trail, cards ? [heading, cards, recentChanges(name)] : notFound('service', name)];

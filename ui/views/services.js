@@ -29,6 +29,8 @@ export function servicesView() {
   const source = valueFilter('source', services, ({ instances }) => instances.map((one) => one.Source || 'none'));
   const selected = services
     .filter(kind.accepts)
+    // A service and its proxies are one, so the proxies are listed only on request.
+    .filter((service) => !service.isProxy || queryParameter('kind') || queryParameter('q'))
     .filter(source.accepts)
     .filter((service) => !queryParameter('tag') || service.instances.some(hasSelectedTag));
   const { links, matches } = healthFilter(

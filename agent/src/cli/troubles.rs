@@ -61,7 +61,8 @@ fn effect(trouble: &WireTrouble) -> String {
             count => format!("{count} services: {}", counted_examples(trouble.touches.iter(), count)),
         };
     }
-    let share = (!trouble.instances.is_empty()).then(|| format!("{} of {}", trouble.instances.len(), trouble.of));
+    let noun = if trouble.of_proxies { " proxies" } else { "" };
+    let share = (!trouble.instances.is_empty()).then(|| format!("{} of {}{noun}", trouble.instances.len(), trouble.of));
     let health = match trouble.health() {
         ServiceHealth::Unknown => None,
         ServiceHealth::Maintenance => Some("service in maintenance".to_owned()),

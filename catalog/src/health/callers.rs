@@ -2,24 +2,19 @@
 
 use super::{CALLERS, Subject, Target};
 use crate::command::LIVENESS_LEVEL;
-use crate::mesh::{Kind, Proxy};
-use crate::model::{Service, ServiceKind, Status, folded};
+use crate::mesh::Kind;
+use crate::model::{Service, Status, folded};
 use crate::store::{NodeRange, Store};
 use std::sync::Arc;
 
 /// Reports remove at most one of so many instances.
 const INSTANCES_PER_REMOVAL: usize = 3;
 
-/// The service that callers ask for. That of a proxy is its destination.
-fn called_service(instance: &Service) -> Arc<str> {
-    Proxy::destination_of(instance).map_or_else(|| instance.name.folded(), |name| folded(&name).into())
-}
-
 impl Store {
     /// The instances of a service, and its proxies.
     pub fn endpoints_of(&self, service: &str) -> impl Iterator<Item = &Arc<Service>> + use<'_> {
         let name = folded(service);
-        let proxies = self.services.in_mesh(&name).filter(|instance| instance.kind == ServiceKind::ConnectProxy);
+        let proxies = self.services.in_mesh(&name).filter(|instance| instance.is_proxy());
         self.services.of_name(&name).chain(proxies)
     }
 
@@ -37,7 +32,7 @@ impl Store {
 
     /// The services whose reports may remove this instance.
     pub fn reporters_of(&self, instance: &Service) -> impl Iterator<Item = &str> + use<'_> {
-        let defaults = self.config_entries().get(Kind::ServiceDefaults, &called_service(instance));
+        let defaults = self.config_entries().get(Kind::ServiceDefaults, &instance.owner().folded());
         defaults.into_iter().flat_map(|row| row.entry.reporters()).filter(|name| !name.is_empty())
     }
 
@@ -48,13 +43,12 @@ impl Store {
             return -1;
         }
 
-        let service = called_service(instance);
-        let is_proxy = |instance: &Service| instance.kind == ServiceKind::ConnectProxy;
+        let service = instance.owner().folded();
         let mut active = 0_usize;
         let mut ignored = 0;
         let mut passing = 0;
         let mut removed = 0;
-        for peer in self.endpoints_of(&service).filter(|peer| is_proxy(peer) == is_proxy(instance)) {
+        for peer in self.endpoints_of(&service).filter(|peer| peer.is_proxy() == instance.is_proxy()) {
             let failing = Vec::from_iter(self.checks_affecting(peer).filter(|check| check.status != Status::Passing));
             let mut critical = failing.iter().filter(|check| check.status == Status::Critical);
             active += usize::from(!failing.iter().any(|check| check.id.is_maintenance()));

@@ -1,12 +1,12 @@
 //! The troubles of whole services: those that are down, and those without instances.
 
 use super::dependencies::attribute;
-use super::may_read_instance;
 use super::standing::since_ms;
 use super::troubles::{Cause, Trouble, Uncounted};
+use super::{may_read, may_read_instance};
 use crate::acl::Authorizer;
-use crate::model::{Check, Service, ServiceName, Status, folded};
-use crate::store::{Misses, Store};
+use crate::model::{Check, ServiceName, Status, folded};
+use crate::store::{Misses, Outage, ProxiedInstance, Store};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,23 +18,23 @@ pub(super) fn of_critical_services(store: &Store, listed: &[Trouble], permission
         .filter(|trouble| lists_all_instances(trouble))
         .map(|trouble| folded(trouble.cause.name()))
         .collect();
-    let trouble = |name: &str| {
-        let service = &store.services.of_name(name).next()?.name;
-        if !permissions.service_read(service) {
+    let trouble = |(name, outage): (Arc<str>, Outage)| {
+        let service = store.proxied_instances(&name).next()?.instance.owner();
+        if !permissions.service_read(&service) {
             return None;
         }
-        let is_maintenance = store.services.of_name(name).all(|instance| store.is_in_maintenance(instance));
-        let is_explained = is_maintenance || explained.contains(name);
+        let is_maintenance = outage == Outage::Maintenance;
+        let is_explained = is_maintenance || explained.contains(&*name);
         let mut instances = Vec::new();
         let mut checks = Vec::new();
         if !is_explained {
-            for instance in store.services.of_name(name).filter(|instance| may_read_instance(permissions, instance)) {
-                instances.push((Arc::clone(store.node(&instance.node)?), Arc::clone(instance)));
-                checks.extend(deciding_check(store, instance).cloned());
+            for proxied in store.proxied_instances(&name).filter(|row| may_read_instance(permissions, row.instance)) {
+                instances.push((Arc::clone(store.node(&proxied.instance.node)?), Arc::clone(proxied.instance)));
+                checks.extend(deciding_check(store, &proxied).filter(|check| may_read(permissions, check)).cloned());
             }
         }
         let since_ms = checks.iter().filter_map(|check| since_ms(store, check)).max();
-        let cause = Cause::Down { service: service.clone(), is_maintenance, is_explained, instances, checks };
+        let cause = Cause::Down { service, is_maintenance, is_explained, instances, checks };
         Some(Trouble::new(cause, Status::Critical, since_ms))
     };
     store.services_with_outage().into_iter().filter_map(trouble).collect()
@@ -46,8 +46,9 @@ fn lists_all_instances(trouble: &Trouble) -> bool {
 }
 
 /// The check that best explains why an instance is critical. The other checks of a failed agent are out of date.
-fn deciding_check<'a>(store: &'a Store, instance: &Service) -> Option<&'a Arc<Check>> {
-    let critical = store.checks_affecting(instance).filter(|check| check.status == Status::Critical);
+fn deciding_check<'a>(store: &'a Store, proxied: &ProxiedInstance<'a>) -> Option<&'a Arc<Check>> {
+    let checks = proxied.rows().flat_map(|row| store.checks_affecting(row));
+    let critical = checks.filter(|check| check.status == Status::Critical);
     critical.min_by_key(|check| (!check.is_serf_health(), !check.is_planned_maintenance()))
 }
 

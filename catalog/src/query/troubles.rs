@@ -1,4 +1,5 @@
-//! Current problems, one for each cause: a full disk that affects four services is one trouble.
+//! Current problems, one for each cause: a full disk that affects four services is one trouble. The troubles of
+//! a proxy are those of its service.
 
 use super::dependencies::{ServiceConsumer, attribute};
 use super::standing::{self, since_ms};
@@ -9,7 +10,7 @@ use crate::model::{
     Check, Condition, ConditionKind, EventKind, Index, Node, NodeName, ServerState, Service, ServiceName, Status,
     folded,
 };
-use crate::store::{Misses, Store};
+use crate::store::{Misses, PoolKey, Store};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -40,8 +41,10 @@ impl Trouble {
 pub enum Cause {
     /// A check of a node. If it is [`SERF_HEALTH`](crate::model::SERF_HEALTH), the node's other checks are not listed.
     Node(Arc<Check>),
-    /// Checks of one name in one service.
+    /// Checks of one name in one service and its proxies.
     Service {
+        /// The service.
+        service: ServiceName,
         /// The worst of them.
         check: Arc<Check>,
         /// The instances that fail it.
@@ -97,7 +100,7 @@ pub enum Cause {
         /// Whether callers still look it up, even if the reader may see none of them.
         has_callers: bool,
     },
-    /// Every instance of a service is critical, whether or not it is retained.
+    /// Every instance of a service is critical or has only critical proxies, whether or not it is retained.
     Down {
         /// The service.
         service: ServiceName,
@@ -116,9 +119,9 @@ impl Cause {
     pub(super) fn name(&self) -> &str {
         match self {
             Self::Node(check) => &check.node,
-            Self::Service { check, .. } => &check.service_name,
             Self::Server(node, _) | Self::Agent(node, _) => node,
-            Self::Maintenance { service, .. }
+            Self::Service { service, .. }
+            | Self::Maintenance { service, .. }
             | Self::BelowMinimum { service, .. }
             | Self::NoInstances { service, .. }
             | Self::SeveralPrimaries { service, .. }
@@ -143,7 +146,7 @@ pub(super) fn all(store: &Store, permissions: &dyn Authorizer) -> (Index, Vec<Tr
     let index = index.max(store.journal.index_of(EventKind::Server)).max(store.config_entries().index);
     let (maintenance, mut failing): (Vec<_>, Vec<_>) =
         store.checks.failing().partition(|check| check.is_planned_maintenance());
-    failing.retain(|check| may_read(permissions, check));
+    failing.retain(|check| !store.repeats_instance(check) && may_read(permissions, check));
     let failed_nodes: BTreeSet<Arc<str>> =
         failing.iter().filter(|check| check.is_serf_health()).map(|check| check.node.folded()).collect();
     // The other checks of a failed node are out of date.
@@ -207,17 +210,19 @@ fn add_consumers(
 
 /// How many instances of a service are on nodes that the reader may see.
 fn visible_size(store: &Store, name: &str, permissions: &dyn Authorizer) -> usize {
-    if permissions.shows_all(Resource::Node) {
-        return store.services.name(name).map_or(0, |row| row.instances as usize);
+    let is_visible = |instance: &&Arc<Service>| Uncounted(permissions).node_read(&instance.node);
+    match store.services.name(name) {
+        Some(row) if permissions.shows_all(Resource::Node) => row.instances as usize,
+        Some(_) => store.services.of_name(name).filter(is_visible).count(),
+        None => store.services.in_mesh(name).filter(is_visible).count(),
     }
-    store.services.of_name(name).filter(|instance| Uncounted(permissions).node_read(&instance.node)).count()
 }
 
 /// One trouble for each of these checks of one node.
 fn of_node(store: &Store, checks: &[&Arc<Check>], permissions: &dyn Authorizer) -> Vec<Trouble> {
     let node = &checks[0].node;
-    let services = store.services_of(node).filter(|service| permissions.service_read(&service.name));
-    let names = services.map(|service| service.name.clone()).filter(|name| **name != *"consul");
+    let names = store.services_of(node).map(|row| store.instance_behind(row).owner());
+    let names = names.filter(|name| **name != *"consul" && permissions.service_read(name));
     let touches = Arc::new(BTreeSet::from_iter(names));
     let is_of_group = store.node(node).is_some_and(|node| node.is_of_group());
 
@@ -232,29 +237,35 @@ fn of_node(store: &Store, checks: &[&Arc<Check>], permissions: &dyn Authorizer) 
 
 /// One trouble for the checks of each name in each service.
 fn of_checks(store: &Store, checks: &[&Arc<Check>], permissions: &dyn Authorizer) -> Vec<Trouble> {
-    let mut groups: BTreeMap<_, Vec<&Arc<Check>>> = BTreeMap::new();
+    let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for check in checks {
-        groups.entry((folded(&check.service_name), &*check.name)).or_default().push(check);
+        let Some(row) = store.service(&check.node, &check.service_id) else { continue };
+        let instance = store.instance_behind(row);
+        let service = instance.owner();
+        if permissions.service_read(&service) {
+            groups.entry((service.folded(), &*check.name)).or_default().push((*check, instance));
+        }
     }
     let mut sizes = BTreeMap::new();
-    let troubles = groups.iter().filter_map(|((name, _), checks)| {
-        of_service(store, checks, *sizes.entry(name).or_insert_with(|| visible_size(store, name, permissions)))
+    let troubles = groups.iter().filter_map(|((name, _), failures)| {
+        of_service(store, failures, *sizes.entry(name).or_insert_with(|| visible_size(store, name, permissions)))
     });
     troubles.collect()
 }
 
-fn of_service(store: &Store, checks: &[&Arc<Check>], of: usize) -> Option<Trouble> {
-    let worst = checks.iter().max_by_key(|check| (check.status, Reverse(since_ms(store, check))))?;
-    let mut failing = Vec::with_capacity(checks.len());
-    for on_node in checks.chunk_by(|a, b| folded(&a.node) == folded(&b.node)) {
-        let node = store.node(&on_node[0].node)?;
-        // One instance may have several checks of one name.
-        let ids = BTreeSet::from_iter(on_node.iter().map(|check| folded(&check.service_id)));
-        let instances = ids.iter().filter_map(|id| store.service(&node.name, id));
-        failing.extend(instances.map(|instance| (Arc::clone(node), Arc::clone(instance))));
-    }
-    let cause = Cause::Service { check: Arc::clone(worst), failing, of };
+fn of_service(store: &Store, failures: &[(&Arc<Check>, &Arc<Service>)], of: usize) -> Option<Trouble> {
+    let (worst, instance) = failures.iter().max_by_key(|(check, _)| (check.status, Reverse(since_ms(store, check))))?;
+    let failing = with_nodes(store, failures.iter().map(|(_, instance)| *instance));
+    // A proxy that has outlived its instance is not counted otherwise.
+    let of = of.max(failing.len());
+    let cause = Cause::Service { service: instance.owner(), check: Arc::clone(worst), failing, of };
     Some(Trouble::new(cause, worst.status, since_ms(store, worst)))
+}
+
+/// Lists each instance once, since it may have several checks of one name, or be in maintenance together with its node.
+fn with_nodes<'a>(store: &Store, instances: impl Iterator<Item = &'a Arc<Service>>) -> Vec<(Arc<Node>, Arc<Service>)> {
+    let distinct = BTreeMap::from_iter(instances.map(|row| ((folded(&row.node), folded(&row.id)), row)));
+    distinct.into_values().filter_map(|row| Some((Arc::clone(store.node(&row.node)?), Arc::clone(row)))).collect()
 }
 
 /// The unhealthy servers, except those whose node has failed, which is a trouble already.
@@ -274,24 +285,21 @@ fn of_maintenance(store: &Store, checks: &[&Arc<Check>], permissions: &dyn Autho
     let mut services: BTreeMap<Arc<str>, Vec<(&Arc<Service>, &Check)>> = BTreeMap::new();
     for check in checks {
         let whole_node = check.service_id.is_empty().then(|| store.services_of(&check.node));
-        for instance in whole_node.into_iter().flatten().chain(store.service(&check.node, &check.service_id)) {
-            services.entry(instance.name.folded()).or_default().push((instance, check));
+        for row in whole_node.into_iter().flatten().chain(store.service(&check.node, &check.service_id)) {
+            let instance = store.instance_behind(row);
+            services.entry(instance.owner().folded()).or_default().push((instance, check));
         }
     }
 
     let trouble = |(name, mut affected): (Arc<str>, Vec<(&Arc<Service>, &Check)>)| {
         store.outage(&name)?;
-        affected.retain(|(instance, _)| may_read_instance(permissions, instance));
-        let service = affected.first()?.0.name.clone();
+        affected.retain(|(instance, check)| may_read_instance(permissions, instance) && may_read(permissions, check));
+        let service = Some(affected.first()?.0.owner()).filter(|service| permissions.service_read(service))?;
         let reasons = affected.iter().map(|(_, check)| check.notes.clone()).collect();
         let since_ms = affected.iter().filter_map(|(_, check)| since_ms(store, check)).max();
 
-        // An instance and its node may both be in maintenance.
-        let mut seen = BTreeSet::new();
-        affected.retain(|(instance, _)| seen.insert((instance.node.folded(), instance.id.folded())));
-        let with_node = |instance: &Arc<Service>| Some((Arc::clone(store.node(&instance.node)?), Arc::clone(instance)));
-        let instances = affected.iter().filter_map(|(instance, _)| with_node(instance)).collect();
-        let of = visible_size(store, &name, permissions);
+        let instances = with_nodes(store, affected.iter().map(|(instance, _)| *instance));
+        let of = visible_size(store, &name, permissions).max(instances.len());
         let cause = Cause::Maintenance { service, reasons, instances, of };
         Some(Trouble::new(cause, Status::Critical, since_ms))
     };
@@ -299,18 +307,19 @@ fn of_maintenance(store: &Store, checks: &[&Arc<Check>], permissions: &dyn Autho
 }
 
 fn of_minimums<'a>(store: &'a Store, permissions: &'a dyn Authorizer) -> impl Iterator<Item = Trouble> {
-    let is_proxy = |instance: &&Arc<Service>| instance.kind == crate::model::ServiceKind::ConnectProxy;
     store.retention.pools.iter().filter_map(move |(key, pool)| {
-        // Retention can make up only for the instances that exist. A secondary datacenter has the count of its primary, which
-        // may be larger.
-        let counts_absent = !key.of_proxies && store.replication().is_none();
-        let registered = if counts_absent { store.services.name(&key.service) } else { None };
-        let count = store.retention.settings_of(key).minimum_count();
-        let absent = registered.map_or(0, |row| count.saturating_sub(row.instances as usize));
-        let shortfall = Some(store.retention.shortfall(key) + absent).filter(|shortfall| *shortfall > 0)?;
+        let shortfall = Some(shortfall_of(store, key)).filter(|shortfall| *shortfall > 0)?;
+        // The proxies fail with their instances. Of the two shortfalls, only the larger is listed.
+        let other = PoolKey { service: Arc::clone(&key.service), of_proxies: !key.of_proxies };
+        if store.retention.pools.contains_key(&other)
+            && (shortfall_of(store, &other), key.of_proxies) > (shortfall, other.of_proxies)
+        {
+            return None;
+        }
+
         let service = store.config_entries().get(crate::mesh::Kind::ServiceDefaults, &key.service)?.entry.name();
         let instance = |[node, id]: &[Arc<str>; 2]| store.node(node).cloned().zip(store.service(node, id).cloned());
-        let members = store.services.of_name(&key.service).chain(store.services.in_mesh(&key.service).filter(is_proxy));
+        let members = store.endpoints_of(&key.service);
         let (passing, of) =
             store.retention.count(key, members.filter(|instance| Uncounted(permissions).node_read(&instance.node)));
         let cause = Cause::BelowMinimum {
@@ -327,6 +336,15 @@ fn of_minimums<'a>(store: &'a Store, permissions: &'a dyn Authorizer) -> impl It
         };
         Some(Trouble::new(cause, Status::Critical, None))
     })
+}
+
+/// Retention can make up only for the instances that exist, so the absent ones are added.
+fn shortfall_of(store: &Store, key: &PoolKey) -> usize {
+    // A secondary datacenter has the count of its primary, which may be larger.
+    let counts_absent = !key.of_proxies && store.replication().is_none();
+    let registered = if counts_absent { store.services.name(&key.service) } else { None };
+    let count = store.retention.settings_of(key).minimum_count();
+    store.retention.shortfall(key) + registered.map_or(0, |row| count.saturating_sub(row.instances as usize))
 }
 
 fn of_primaries(store: &Store, permissions: &dyn Authorizer) -> Vec<Trouble> {

@@ -11,15 +11,14 @@ use crate::command::ENROLMENT_LEVEL;
 use crate::health::Settings;
 use crate::mesh::Kind;
 use crate::model::{Attribution, Dependency, Event, EventKind, Index, SERVERS_SERVICE, Service, Status, Turn, folded};
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::hash::{BuildHasherDefault, DefaultHasher};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// How long the report of a miss stays valid, in ms of log time. Agents repeat it at a third of this interval. It is
 /// shorter than the delay of the alert, so that one report for one service fires none.
 const MISS_VALID_FOR_MS: u64 = 90_000;
 
-/// Why every instance of a service is critical.
+/// Why every instance of a service is critical, by its own checks or by those of its proxies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outage {
     Failure,
@@ -58,7 +57,7 @@ impl OutageCache {
             self.0.remove(name);
             return store.outage(name);
         };
-        let index = row.index.max(store.restore_index);
+        let index = row.index.max(store.restore_index).max(store.proxies_index(name));
         if let Some((_, outage)) = self.0.get(name).filter(|(examined, _)| *examined == index) {
             return *outage;
         }
@@ -143,48 +142,44 @@ impl Store {
     /// with their true status.
     pub(crate) fn outage(&self, name: &str) -> Option<Outage> {
         let mut outage = None;
-        for instance in self.services.of_name(name) {
-            if self.status_of(instance) != Status::Critical {
+        for instance in self.proxied_instances(name) {
+            if !instance.is_critical(self) {
                 return None;
             }
             if outage != Some(Outage::Failure) {
-                outage = Some(if self.is_in_maintenance(instance) { Outage::Maintenance } else { Outage::Failure });
+                outage = Some(if instance.is_in_maintenance(self) { Outage::Maintenance } else { Outage::Failure });
             }
         }
         outage
     }
 
-    /// The folded names of the services that have an [outage](Self::outage). It counts the instances that the critical checks
+    /// The services that have an [outage](Self::outage), by their folded names. It counts the rows that the critical checks
     /// affect, which is cheaper than looking up the checks of each instance.
-    pub(crate) fn services_with_outage(&self) -> Vec<&str> {
+    pub(crate) fn services_with_outage(&self) -> Vec<(Arc<str>, Outage)> {
         let critical = Vec::from_iter(self.checks.failing().filter(|check| check.status == Status::Critical));
-        if critical.is_empty() {
-            return Vec::new();
-        }
-
-        let names = self.services.names();
-        let mut counts = HashMap::with_capacity_and_hasher(names.len(), BuildHasherDefault::<DefaultHasher>::default());
-        let mut count = |name| *counts.entry(folded(name)).or_default() += 1;
+        let mut counts = BTreeMap::<_, u32>::new();
+        let mut count = |row: &Arc<Service>| *counts.entry(row.owner().folded()).or_default() += 1;
         for on_node in critical.chunk_by(|a, b| folded(&a.node) == folded(&b.node)) {
+            let node = &on_node[0].node;
             if on_node.iter().any(|check| check.service_id.is_empty()) {
-                self.services_of(&on_node[0].node).for_each(|instance| count(&instance.name));
+                self.services_of(node).for_each(&mut count);
             } else {
                 // One instance may have several critical checks.
-                let instances = on_node.iter().map(|check| (folded(&check.service_id), &*check.service_name));
-                BTreeMap::from_iter(instances).into_values().for_each(&mut count);
+                let ids = BTreeSet::from_iter(on_node.iter().map(|check| folded(&check.service_id)));
+                ids.iter().filter_map(|id| self.service(node, id)).for_each(&mut count);
             }
         }
 
-        names
-            .iter()
-            .filter(|(name, row)| counts.get(&***name) == Some(&row.instances))
-            .map(|(name, _)| &**name)
-            .collect()
+        counts.retain(|name, count| self.services.name(name).is_none_or(|row| *count >= row.instances));
+        counts.into_keys().filter_map(|name| self.outage(&name).map(|outage| (name, outage))).collect()
     }
 
-    /// A proxy is critical during the maintenance of the instance that it stands for.
-    pub(crate) fn is_in_maintenance(&self, instance: &Service) -> bool {
-        self.checks_affecting(instance).chain(self.checks_behind(instance)).any(|check| check.is_planned_maintenance())
+    /// The last change of the proxies of the service with this folded name, or a later index.
+    fn proxies_index(&self, name: &str) -> Index {
+        let mut last = None;
+        let names = self.services.in_mesh(name).map(|row| &row.name).filter(|name| last.replace(*name) != Some(*name));
+        let rows = names.filter_map(|name| self.services.name(&folded(name)));
+        rows.map(|row| row.index).fold(self.services.extinct, Index::max)
     }
 
     /// By the folded name of the service.

@@ -102,8 +102,8 @@ impl Scene {
                     format!("{service} has {} primaries of {of}", instances.len())
                 }
                 Cause::Node(check) => format!("{} of {}", check.name, check.node),
-                Cause::Service { check, failing, of } => {
-                    format!("{} of {}, {} of {of}", check.name, check.service_name, failing.len())
+                Cause::Service { service, check, failing, of } => {
+                    format!("{} of {service}, {} of {of}", check.name, failing.len())
                 }
                 Cause::Server(name, state) => format!("server {name} {state:?}"),
                 Cause::Agent(node, condition) => format!("{} of {node} ({})", condition.name, condition.detail),

@@ -87,7 +87,7 @@ fn failing_instances(
         .map(|name| store.endpoints_of(name).map(|instance| instance.name.folded()).collect());
     let is_selected = |target: &Target| {
         let check = target.check();
-        // The catalog's own troubles have the removed ones, but a proxy only under its own name.
+        // The catalog's own troubles have the removed ones.
         selected
             .as_ref()
             .map_or_else(|| target.status().is_none(), |names| names.contains(&check.service_name.folded()))
@@ -98,12 +98,15 @@ fn failing_instances(
     let mut sizes = BTreeMap::new();
     let trouble = |(target, description): (&Target, String)| {
         let check = target.check();
-        let name = check.service_name.folded();
+        let instance = store.instance_behind(store.service(&check.node, &check.service_id)?);
+        if !permissions.service_read(&instance.owner()) {
+            return None;
+        }
+        let name = instance.name.folded();
         let size = *sizes.entry(name.clone()).or_insert_with(|| {
             let peers = store.endpoints_of(&name).filter(|peer| peer.name.folded() == name);
             peers.filter(|peer| caller.may.node_read(&peer.node)).count()
         });
-        let instance = store.service(&check.node, &check.service_id)?;
         Some(WireTrouble::of_callers(store.node(&check.node)?, instance, size, &description))
     };
 

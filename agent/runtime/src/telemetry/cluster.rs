@@ -16,6 +16,7 @@ use lictor_dispatch::dispatch::troubles;
 use lictor_dispatch::monitors::state::Monitoring;
 use lictor_dispatch::monitors::traffic;
 use lictor_gossip::{Member, MemberStatus};
+use lictor_local::checks::alias::follows_maintenance;
 use std::sync::{Arc, Mutex};
 
 /// The gauges, computed once for each state, since finding all troubles visits every failing check.
@@ -126,7 +127,7 @@ fn check_gauges(store: &Store) -> [Row<f64>; 4] {
         };
     let warning = with_status(Status::Warning).len();
     let critical = with_status(Status::Critical);
-    let maintenance = critical.iter().filter(|check| check.id.is_maintenance()).count();
+    let maintenance = critical.iter().filter(|check| check.id.is_maintenance() || follows_maintenance(check)).count();
 
     let counts = [
         ("passing", store.sizes().checks.saturating_sub(warning + critical.len())),

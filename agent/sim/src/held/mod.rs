@@ -22,6 +22,8 @@ const CLEARING_MAX: u64 = 90 * SECOND;
 const SURVEY_INTERVAL: u64 = 3 * SECOND;
 /// A service whose only instance is on the faulty node.
 const SINGLE_SERVICE: &str = "single";
+/// Another such service. Its instance always passes, and its proxy has a check of its own.
+const PROXIED_SERVICE: &str = "proxied";
 
 /// The names of all kinds of held faults.
 pub fn names() -> impl Iterator<Item = &'static str> {
@@ -42,7 +44,7 @@ impl Simulation {
         self.end_blocking_reads();
         let mut rng = Rng::new(self.seed ^ 0x4e1d_fa17);
         let (fault, node) = fault::choose(self, &mut rng);
-        self.world.register_instances(node);
+        self.world.register_instances(node, self.seed.is_multiple_of(2));
         if !self.await_clearing() {
             return;
         }
@@ -99,11 +101,19 @@ impl World {
         Some((leader, self.process(leader)?.view.epoch))
     }
 
-    /// Gives a node one instance that will fail, and one that will recover.
-    fn register_instances(&mut self, node: usize) {
+    /// Gives a node one instance that will fail, one that will recover, and one whose proxy will fail.
+    fn register_instances(&mut self, node: usize, has_proxies: bool) {
+        let proxy = |id: &str| {
+            let checks = json!([{"Name": "alias", "AliasService": id}, {"TTL": "1h", "Status": "passing"}]);
+            json!({"SidecarService": {"Checks": checks}})
+        };
+        let definition = json!({"Name": PROXIED_SERVICE, "Port": 80, "Connect": proxy(PROXIED_SERVICE)});
+        self.answer(node, Method::Put, "/v1/agent/service/register", &definition.to_string(), 5 * SECOND);
+
         let web = format!("web-{node}");
         for (name, id, status) in [(SINGLE_SERVICE, SINGLE_SERVICE, "passing"), ("web", &web, "critical")] {
-            let definition = json!({"Name": name, "ID": id, "Port": 80, "Check": {"TTL": "1h"}});
+            let connect = has_proxies.then(|| proxy(id));
+            let definition = json!({"Name": name, "ID": id, "Port": 80, "Check": {"TTL": "1h"}, "Connect": connect});
             let update = json!({"Status": status});
             self.answer(node, Method::Put, "/v1/agent/service/register", &definition.to_string(), 5 * SECOND);
             self.call(node, Method::Put, &format!("/v1/agent/check/update/service:{id}"), &update.to_string());
@@ -116,7 +126,8 @@ impl World {
         for node in 0..self.nodes.len() {
             let Some(process) = self.process(node).filter(|_| self.is_awake(&self.nodes[node])) else { continue };
             let checks = process.local.checks.clone();
-            for service in [SINGLE_SERVICE, &format!("web-{node}"), &format!("{}:1", revocation::SERVICE)] {
+            let proxy = format!("{PROXIED_SERVICE}-sidecar-proxy:2");
+            for service in [SINGLE_SERVICE, &proxy, &format!("web-{node}"), &format!("{}:1", revocation::SERVICE)] {
                 let id = format!("service:{service}");
                 let Some(check) = checks.get(id.as_str()) else { continue };
                 let verb = if check.status == Status::Critical { "pass" } else { "fail" };

@@ -1,12 +1,13 @@
 //! What every agent says in DNS and in `/v1/health/troubles` at one time, beside the true state of the instances.
 
-use super::SINGLE_SERVICE;
+use super::{PROXIED_SERVICE, SINGLE_SERVICE};
 use crate::applications::{self, Applications};
 use crate::discovery::SERVICES;
 use crate::dns::{self, Instances};
 use crate::{SECOND, World};
 use lictor_api::call::Method;
 use lictor_base::sync::lock;
+use lictor_catalog::model::{Service, ServiceId};
 use lictor_catalog::shared_node::SHARED_NODE;
 use lictor_catalog::{Status, query};
 use lictor_dispatch::dispatch::troubles;
@@ -26,7 +27,8 @@ pub(crate) struct Survey {
     pub(crate) nodes: BTreeSet<String>,
     /// The instances of live machines that callers can reach, as their own agents have them.
     pub(crate) instances: Vec<Instance>,
-    /// The services in the leader's catalog whose instances are all critical, without maintenance or retention.
+    /// The services in the leader's catalog whose instances or their proxies are all critical, without maintenance or
+    /// retention.
     pub(crate) down_services: Vec<&'static str>,
     /// Whether the cluster has fewer servers than at first.
     pub(crate) has_shrunk: bool,
@@ -39,6 +41,8 @@ pub(crate) struct Instance {
     pub(crate) port: u16,
     /// The worst status of its checks.
     pub(crate) status: Status,
+    /// Whether a check of its proxy fails, other than the alias of its own checks.
+    pub(crate) has_failed_proxy: bool,
     /// Whether it is in maintenance or retained, so that DNS need not follow its checks.
     is_exempt: bool,
 }
@@ -62,6 +66,9 @@ pub(crate) struct Trouble {
     pub(crate) service: String,
     pub(crate) condition: String,
     #[serde(default)]
+    pub(crate) of_proxies: bool,
+    pub(crate) touches: Vec<String>,
+    #[serde(default)]
     pub(crate) health: String,
     pub(crate) instances: Vec<FailingInstance>,
 }
@@ -83,7 +90,7 @@ pub(crate) struct Disagreement<'a> {
 }
 
 fn services() -> impl Iterator<Item = &'static str> {
-    SERVICES.into_iter().map(|(name, _)| name).chain([SINGLE_SERVICE])
+    SERVICES.into_iter().map(|(name, _)| name).chain([SINGLE_SERVICE, PROXIED_SERVICE])
 }
 
 impl Survey {
@@ -131,10 +138,19 @@ fn in_catalog<'a>(world: &'a World, service: &'a str) -> impl Iterator<Item = qu
     leader.into_iter().flat_map(move |leader| query::instances(&leader.view.store, service))
 }
 
+fn proxy_id(instance: &Service) -> ServiceId {
+    format!("{}-sidecar-proxy", instance.id).into()
+}
+
 fn is_down(world: &World, service: &str) -> bool {
     let has_failed = |instance: query::Instance| {
         let is_in_maintenance = instance.checks.iter().any(|check| check.id.is_maintenance());
-        instance.status() == Status::Critical && !instance.is_retained() && !is_in_maintenance
+        let proxy = format!("{service}-sidecar-proxy");
+        let is_its_proxy =
+            |row: &query::Instance| row.node == instance.node && row.service.id == proxy_id(&instance.service);
+        let proxy_status = in_catalog(world, &proxy).find(is_its_proxy).map(|proxy| proxy.status());
+        let is_critical = instance.status() == Status::Critical || proxy_status == Some(Status::Critical);
+        is_critical && !instance.is_retained() && !is_in_maintenance
     };
     in_catalog(world, service).next().is_some() && in_catalog(world, service).all(has_failed)
 }
@@ -147,7 +163,10 @@ fn instances(world: &World) -> Vec<Instance> {
             let checks = || process.local.checks.values().filter(|check| check.service_id == service.id);
             let is_retained = in_catalog(world, &service.name)
                 .any(|row| *row.node.name == *node.name && row.service.id == service.id && row.is_retained());
+            let proxy = proxy_id(service);
+            let mut of_proxy = process.local.checks.values().filter(|check| check.service_id == proxy);
             found.push(Instance {
+                has_failed_proxy: of_proxy.any(|check| check.kind != "alias" && check.status != Status::Passing),
                 service: service.name.to_string(),
                 node: node.name.clone(),
                 port: service.port,
@@ -173,6 +192,7 @@ fn applications(world: &World) -> impl Iterator<Item = Instance> {
         node: SHARED_NODE.to_owned(),
         port,
         status,
+        has_failed_proxy: false,
         is_exempt: false,
     })
 }

@@ -1,6 +1,7 @@
 //! "All is well" is true. If DNS disagrees with an instance's checks or with its machine's death after a single fault was
 //! held for the bound, a trouble at the leader or at the answering agent names the instance, its node or that agent.
-//! Without a fault, DNS is right, and only the troubles of the workload remain. A service that is down is reported so.
+//! Without a fault, DNS is right, and only the troubles of the workload remain. A service that is down is reported so,
+//! also if only its proxies fail. No trouble is filed under the name of a proxy, or repeats that of its instance.
 //!
 //! The workload's troubles explain no disagreement: they would be there without the fault.
 
@@ -21,7 +22,17 @@ pub(crate) fn check_survey(survey: &Survey) -> Result<(), String> {
         Some(_) => check_held(survey)?,
         None => check_faultless(survey)?,
     }
-    check_down_services(survey)
+    check_down_services(survey)?;
+    check_proxies(survey)
+}
+
+fn check_proxies(survey: &Survey) -> Result<(), String> {
+    let is_proxy = |name: &String| name.ends_with("-sidecar-proxy");
+    let mut troubles = troubles(leader(survey)?)?.iter();
+    match troubles.find(|trouble| is_proxy(&trouble.service) || trouble.touches.iter().any(is_proxy)) {
+        Some(trouble) => Err(format!("the leader takes a proxy for a service: {trouble:?}")),
+        None => Ok(()),
+    }
 }
 
 fn check_faultless(survey: &Survey) -> Result<(), String> {
@@ -83,12 +94,13 @@ fn names(trouble: &Trouble, Disagreement { agent, service, node, port, .. }: &Di
 fn is_of_workload(survey: &Survey, trouble: &Trouble) -> bool {
     let instances = || survey.instances_of(&trouble.service);
     let fails = |listed: &FailingInstance| {
-        instances().any(|own| own.node == listed.node && own.port == listed.port && own.status != Status::Passing)
+        let mut same = instances().filter(|own| own.node == listed.node && own.port == listed.port);
+        same.any(|own| if trouble.of_proxies { own.has_failed_proxy } else { own.status != Status::Passing })
     };
     match (trouble.kind.as_str(), trouble.condition.as_str()) {
         (WireTrouble::SERVICE, "") => trouble.instances.iter().all(fails),
         (WireTrouble::SERVICE, WireTrouble::MAINTENANCE | WireTrouble::SERVICE_DOWN) => {
-            instances().all(|instance| instance.status == Status::Critical)
+            instances().all(|instance| instance.status == Status::Critical || instance.has_failed_proxy)
         }
         (WireTrouble::SERVICE, WireTrouble::NO_INSTANCES) => instances().next().is_none(),
         // A node that an earlier fault has removed or renamed stays in the catalog until it is reaped.

@@ -15,6 +15,9 @@ pub(super) struct Instance {
     pub(super) address: String,
     pub(super) port: u16,
     pub(super) tags: Vec<String>,
+    /// The service that a proxy stands for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) proxy_of: Option<String>,
     #[serde(deserialize_with = "rows::status", serialize_with = "write_status")]
     pub(super) status: Status,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -52,6 +55,7 @@ impl From<HealthEntry> for Instance {
             node: entry.node.name,
             port: entry.service.port,
             tags: entry.service.tags,
+            proxy_of: None,
             status: entry.checks.iter().map(|check| check.status).max().unwrap_or(Status::Passing),
             retained: entry.retained.is_some(),
             since: String::new(),

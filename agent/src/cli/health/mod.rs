@@ -35,7 +35,7 @@ pub(crate) fn arguments(command: Command) -> Command {
         format::flag(),
     ]);
     client::leader_options(command).after_help(
-        "The exit code is 0 if all instances pass (with -passing: at least one), 2 if one does not, there is none or a service is lost, \
+        "The exit code is 0 if all instances pass (with -passing: at least one), 2 if one does not, there is none or a service is down or lost, \
          3 if ACLs may hide the instances that decide this, and 1 if the request fails.",
     )
 }
@@ -99,9 +99,11 @@ impl Selection {
             return None;
         }
         let lost = troubles.iter().filter(|trouble| trouble.condition == WireTrouble::NO_INSTANCES);
-        let is_selected = |name: &String| self.service.as_ref().is_none_or(|own| folded(own) == **name);
+        let is_selected = |name: &String| self.service.as_ref().is_none_or(|own| folded(own) == folded(name));
         let lost = lost.map(|trouble| trouble.service.clone()).filter(is_selected).collect();
-        Some(Verdicts { health: ServiceHealth::of_services(troubles), lost })
+        let of_proxies = troubles.iter().filter(|trouble| trouble.of_proxies);
+        let of_proxies = of_proxies.filter(|trouble| is_selected(&trouble.service)).cloned().collect();
+        Some(Verdicts { health: ServiceHealth::of_services(troubles), lost, of_proxies })
     }
 
     /// The selected instances in a response from [`Self::path`].
@@ -113,7 +115,7 @@ impl Selection {
         instances.retain(|instance| self.includes(instance));
         if self.service.is_some()
             && !instances.is_empty()
-            && let Err(error) = add_times(client, &mut instances)
+            && let Err(error) = add_details(client, &mut instances)
         {
             watch::warn(&format!("Warning: cannot read since when the statuses hold: {error}"));
         }
@@ -121,17 +123,18 @@ impl Selection {
     }
 }
 
-/// Fills in `since`, which Consul's endpoint lacks. It stays empty where the status has changed between the two reads.
-fn add_times(client: &Client, instances: &mut [Instance]) -> Result<(), ClientError> {
+/// Fills in `since` and `proxy_of` from lictor's own endpoint. `since` stays empty where the status has changed between the two reads.
+fn add_details(client: &Client, instances: &mut [Instance]) -> Result<(), ClientError> {
     // Filters are case-sensitive, and service names are not.
     let condition = |instance: &Instance| format!("Service.Service == {}", serde_json::json!(instance.service));
     let conditions: BTreeSet<String> = instances.iter().map(condition).collect();
     let dated: Vec<Instance> = client.get(ALL_INSTANCES, &[("filter", Vec::from_iter(conditions).join(" or "))])?;
-    let times: BTreeMap<_, _> =
-        dated.iter().map(|instance| ((&instance.node, &instance.id, instance.status), &instance.since)).collect();
+    let dated = BTreeMap::from_iter(dated.iter().map(|instance| ((&instance.node, &instance.id), instance)));
     for instance in instances {
-        if let Some(&since) = times.get(&(&instance.node, &instance.id, instance.status)) {
-            instance.since.clone_from(since);
+        let Some(&other) = dated.get(&(&instance.node, &instance.id)) else { continue };
+        instance.proxy_of.clone_from(&other.proxy_of);
+        if other.status == instance.status {
+            instance.since.clone_from(&other.since);
         }
     }
     Ok(())

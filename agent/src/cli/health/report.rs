@@ -39,6 +39,8 @@ pub(super) struct Verdicts {
     pub(super) health: BTreeMap<String, ServiceHealth>,
     /// The selected ones that have lost their last instance.
     pub(super) lost: Vec<String>,
+    /// The failing checks of the selected ones' proxies.
+    pub(super) of_proxies: Vec<WireTrouble>,
 }
 
 #[derive(Default, Serialize)]
@@ -92,6 +94,12 @@ impl Report<'_> {
         if lines.is_empty() { lines } else { format!("\n{lines}") }
     }
 
+    /// The health of the one selected service. Proxies have that of the service that they stand for.
+    fn selected_health(&self) -> Option<ServiceHealth> {
+        let destination = self.instances.first().and_then(|instance| instance.proxy_of.as_deref());
+        self.selection.service.as_deref().and_then(|name| self.health_of(destination.unwrap_or(name)))
+    }
+
     fn health_of(&self, service: &str) -> Option<ServiceHealth> {
         let is_failed_server =
             |instance: &Instance| instance.service == SERVERS_SERVICE && instance.status != Status::Passing;
@@ -111,7 +119,8 @@ impl Report<'_> {
     }
 
     fn exit_code(&self) -> u8 {
-        if !self.lost().is_empty() {
+        let is_unavailable = matches!(self.selected_health(), Some(ServiceHealth::Down | ServiceHealth::Maintenance));
+        if is_unavailable || !self.lost().is_empty() {
             return 2;
         }
         match self.instances.iter().map(|instance| instance.status).max() {
@@ -123,14 +132,16 @@ impl Report<'_> {
     }
 
     fn counts(&self) -> Vec<Counts<'_>> {
-        let empty = |service| Counts {
+        let empty = |service, owner| Counts {
             service,
-            health: self.health_of(service).map(ServiceHealth::as_str),
+            health: self.health_of(owner).map(ServiceHealth::as_str),
             ..Counts::default()
         };
-        let mut services = BTreeMap::from_iter(self.lost().iter().map(|service| (folded(service), empty(service))));
-        for Instance { service, status, retained, .. } in &self.instances {
-            let counts = services.entry(folded(service)).or_insert_with(|| empty(service));
+        let mut services =
+            BTreeMap::from_iter(self.lost().iter().map(|service| (folded(service), empty(service, service))));
+        for Instance { service, status, retained, proxy_of, .. } in &self.instances {
+            let owner = proxy_of.as_ref().unwrap_or(service);
+            let counts = services.entry(folded(service)).or_insert_with(|| empty(service, owner));
             if *retained {
                 *counts.retained.get_or_insert(0) += 1;
             }
@@ -159,7 +170,7 @@ impl Report<'_> {
         let rows: Vec<_> = self.instances.iter().map(row).collect();
         let table =
             table::render_toned(&["Status", "ID", "Node", "Address", "Port", "Tags", "Since"], &rows, bold, tone);
-        let mut lines = match self.health_of(service) {
+        let mut lines = match self.selected_health() {
             Some(health @ (ServiceHealth::Down | ServiceHealth::Degraded)) => {
                 vec![format!("{service} is {}.", health.as_str())]
             }
@@ -167,6 +178,8 @@ impl Report<'_> {
             _ => Vec::new(),
         };
         lines.extend(self.reasons());
+        lines
+            .extend(self.verdicts.iter().flat_map(|verdicts| &verdicts.of_proxies).take(REASONS_MAX).map(proxy_reason));
         lines.extend(self.votes.iter().map(MonitoredCheck::summary));
         let lines: String = lines.iter().map(|line| table::printable(line) + "\n").collect();
         if lines.is_empty() { table } else { format!("{table}\n{lines}") }
@@ -211,6 +224,10 @@ fn tone(row: &[String]) -> Tone {
         Some("warning" | "warning, retained") => Tone::Warning,
         _ => Tone::Bad,
     }
+}
+
+fn proxy_reason(WireTrouble { instances, of, check, output, .. }: &WireTrouble) -> String {
+    format!("{} of {of} proxies: {check}: {}", instances.len(), table::clip(output.trim(), OUTPUT_MAX))
 }
 
 fn reason(check: &FailingCheck) -> String {

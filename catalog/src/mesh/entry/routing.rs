@@ -133,6 +133,16 @@ impl ServiceRouter {
 }
 
 impl Route {
+    /// Whether no request is left for the later routes.
+    pub fn matches_all(&self) -> bool {
+        self.matcher.as_ref().and_then(|matcher| matcher.http.as_ref()).is_none_or(|http| {
+            let has_any_path = http.path_exact.is_empty()
+                && matches!(&*http.path_prefix, "" | "/")
+                && matches!(http.path_regex.trim_start_matches('^').trim_end_matches('$'), "" | ".*" | "/.*");
+            has_any_path && http.header.is_empty() && http.query_param.is_empty() && http.methods.is_empty()
+        })
+    }
+
     /// The route's conditions on an HTTP request; `None` if it matches every request.
     pub fn http(&self) -> Option<&HttpMatch> {
         self.matcher.as_ref()?.http.as_ref()

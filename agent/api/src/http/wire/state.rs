@@ -4,6 +4,7 @@ use super::date::rfc3339;
 use super::{Each, Encoded, go};
 use crate::call::subscription::PARTIAL;
 use crate::call::{Encoding, Form};
+use lictor_catalog::mesh::Proxy;
 use lictor_catalog::model::{Check, Event, JournalEntry, ServerState, Service, Status, Transition, Turn};
 use lictor_catalog::query::{Standing, Standings};
 use schemars::JsonSchema;
@@ -42,6 +43,9 @@ pub(in crate::http) struct WireInstanceHealth<'a> {
     /// The kind of a proxy or gateway; left out for other services.
     #[serde(skip_serializing_if = "str::is_empty")]
     kind: &'a str,
+    /// The service that a proxy stands for, and whose troubles and health it shares.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    proxy_of: Option<String>,
     /// The system that has registered it, from the metadata `external-source`.
     #[serde(skip_serializing_if = "Option::is_none")]
     source: Option<&'a str>,
@@ -116,6 +120,7 @@ impl<'a> WireInstanceHealth<'a> {
             port: service.port,
             tags: &service.tags,
             kind: service.kind.as_str(),
+            proxy_of: Proxy::destination_of(service),
             source: service.meta.get("external-source").map(String::as_str),
             status: status.as_str(),
             retained: instance.is_retained(),

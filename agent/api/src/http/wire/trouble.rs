@@ -31,9 +31,13 @@ pub struct WireTrouble {
     pub kind: String,
     /// The node, server or agent; empty for the other kinds.
     pub node: String,
+    /// For the trouble of a proxy, the service that it stands for.
     pub service: String,
     /// The name of the check, or a title; empty for a server.
     pub check: String,
+    /// Whether the check is one of the instances' proxies.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub of_proxies: bool,
     pub output: String,
     /// The instances that fail.
     pub instances: Vec<FailingInstance>,
@@ -71,9 +75,9 @@ pub struct WireTrouble {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct FailingInstance {
-    node: String,
+    pub node: String,
     #[serde(rename = "ID")]
-    id: String,
+    pub id: String,
     address: String,
     port: u16,
 }
@@ -150,7 +154,7 @@ impl WireTrouble {
         Self {
             status: Status::Warning.as_str().to_owned(),
             kind: Self::SERVICE.to_owned(),
-            service: instance.name.to_string(),
+            service: instance.owner().to_string(),
             check: "Fails for callers".to_owned(),
             output: format!("{} on {} {description}", instance.id, node.name),
             instances: instances(&[(Arc::clone(node), Arc::clone(instance))]),
@@ -222,8 +226,9 @@ impl WireTrouble {
     fn of_cause(Trouble { cause, status, asked_by, .. }: &Trouble) -> Self {
         match cause {
             Cause::Node(check) => Self { node: check.node.to_string(), ..Self::of_check(Self::NODE, check) },
-            Cause::Service { check, failing, of } => Self {
-                service: check.service_name.to_string(),
+            Cause::Service { service, check, failing, of } => Self {
+                service: service.to_string(),
+                of_proxies: folded(&check.service_name) != folded(service),
                 instances: instances(failing),
                 of: *of,
                 ..Self::of_check(Self::SERVICE, check)
@@ -432,9 +437,9 @@ mod tests {
         let trouble =
             |cause, touches, asked_by| Trouble { cause, status: Status::Critical, since_ms: None, touches, asked_by };
         let of_node = |name| trouble(Cause::Node(check(name)), Arc::clone(&touches), Arc::default());
-        let of_service = |name| {
+        let of_service = |name: &str| {
             trouble(
-                Cause::Service { check: check(name), failing: Vec::new(), of: 1 },
+                Cause::Service { service: name.into(), check: check(name), failing: Vec::new(), of: 1 },
                 Arc::default(),
                 Arc::clone(&asked_by),
             )
