@@ -1,35 +1,13 @@
-//! What `doctor SERVICE` finds at the callers: the state of a caller's proxies, and the calls that sidecars have reported.
+//! What `doctor SERVICE` finds in the calls that sidecars have reported.
 
 use super::report::{Finding, Report, cause_lines};
-use super::service::{Catalog, LISTED_MAX};
+use super::service::LISTED_MAX;
 use crate::cli::client::Client;
 use crate::cli::traffic;
 use lictor_api::http::wire::traffic::{WireFlow, WireTraffic};
 use lictor_catalog::mesh::Chain;
 use lictor_catalog::model::folded;
 use std::collections::BTreeSet;
-
-/// Returns false if the caller is known to be outside the mesh, where no intention applies to it.
-pub(super) fn examine_caller(client: &Client, caller: &str, report: &mut Report) -> bool {
-    let [instances, proxies] = ["service", "connect"].map(|endpoint| Catalog::read(client, endpoint, caller).ok());
-    let Some((instances, proxies)) = instances.zip(proxies).filter(|(a, b)| !a.is_filtered && !b.is_filtered) else {
-        return true;
-    };
-
-    if !proxies.instances.is_empty() {
-        if proxies.usable(false).next().is_none() {
-            let remedy = format!("Its calls go through them. `lictor doctor {caller}` lists their checks.");
-            let cause = format!("every proxy of {caller} is critical");
-            report.add(Finding::warning("proxies-failing", "No healthy proxy at the caller", cause, remedy));
-        }
-        return true;
-    }
-    if instances.instances.is_empty() {
-        report.notes.push(format!("The caller {caller} is not registered, so check its spelling."));
-    }
-    // A gateway is a proxy itself.
-    instances.instances.is_empty() || instances.instances.iter().any(|instance| !instance.service.kind.is_empty())
-}
 
 /// Lists the calls of the caller, or without one those that fail. Reports are optional, so their absence is only a note.
 pub(super) fn examine_traffic(

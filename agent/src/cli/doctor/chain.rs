@@ -1,7 +1,8 @@
 //! Follows a call in the mesh: through the service's discovery chain to its proxies, and through the intentions.
 
+use super::caller::{Caller, Path};
 use super::report::{Finding, Report, cause_lines};
-use super::{calls, intentions, ports};
+use super::{intentions, ports};
 use crate::cli::client::{self, Client, ClientError};
 use lictor_api::http::wire::traffic::target_name;
 use lictor_catalog::mesh::{Chain, ChainOverrides, ChainResolver, ChainTarget, is_http};
@@ -55,7 +56,7 @@ fn remote(chain: &Chain, target: &ChainTarget) -> Option<String> {
 }
 
 /// `caller`: the service whose intentions are checked. `is_local`: whether the agent runs on this machine.
-pub(super) fn examine(client: &Client, chain: &Chain, caller: Option<&str>, is_local: bool, report: &mut Report) {
+pub(super) fn examine(client: &Client, chain: &Chain, caller: Option<Caller<'_>>, is_local: bool, report: &mut Report) {
     // Every subset of a service that is down is empty too.
     let is_down = report.findings.iter().any(Finding::is_critical);
     let mut proxies = BTreeMap::new();
@@ -80,13 +81,12 @@ pub(super) fn examine(client: &Client, chain: &Chain, caller: Option<&str>, is_l
     }
 
     ports::examine_proxies(proxies.values(), is_local, report);
-    let Some(caller) = caller else { return };
-    let is_in_mesh = calls::examine_caller(client, caller, report);
+    let Some(Caller { name: caller, path }) = caller else { return };
     let count = report.findings.len();
     for service in services {
         intentions::examine(client, caller, service, is_http(&chain.protocol), report);
     }
-    if !is_in_mesh {
+    if path == Path::Direct {
         let note = |finding: Finding| {
             format!("{caller} has no proxy. Through the mesh, its calls would be denied: {}.", finding.cause)
         };
@@ -109,6 +109,9 @@ fn resolvers(chain: &Chain) -> Vec<(&ChainResolver, Vec<String>)> {
                 let name = if number == node.routes.len() { "no route".to_owned() } else { format!("route {number}") };
                 let share = format!("the requests that match {name} in the service-router {entry:?}");
                 pending.push((&route.next_node, vec![share]));
+                if route.definition.matches_all() {
+                    break;
+                }
             }
             for split in node.splits.iter().filter(|split| split.weight.0 > 0) {
                 let share = format!("{} % (service-splitter {entry:?})", f64::from(split.weight.0) / 100.0);
@@ -212,8 +215,9 @@ mod tests {
     fn each_target_that_gets_traffic_has_its_shares() {
         let resolver = |target| json!({"Type": "resolver", "Resolver": {"Target": target}});
         let split = |weight, next| json!({"Weight": weight, "NextNode": next});
+        let route = |prefix, next| json!({"Definition": {"Match": {"HTTP": {"PathPrefix": prefix}}}, "NextNode": next});
         let chain = json!({"ServiceName": "api", "StartNode": "router", "Nodes": {
-            "router": {"Name": "api.default.default", "Routes": [{"NextNode": "v2"}, {"NextNode": "splitter"}]},
+            "router": {"Name": "api.default.default", "Routes": [route("/v2", "v2"), route("/", "splitter")]},
             "splitter": {"Name": "api.default.default", "Splits": [split(87.5, "v1"), split(12.5, "v2"), split(0.0, "v3")]},
             "v1": resolver("v1"), "v2": resolver("v2"), "v3": resolver("v3"),
         }});

@@ -5,16 +5,19 @@
 //!
 //! `run` first queries the agent, and `target` determines whether it runs on this machine. `datacenters` and
 //! `duplicates` look for problems that the agent's conditions do not show. For a service, `name` parses the argument,
-//! `ports` tries the registered ports, `resolution` compares the responses of `dns` with the catalog, and `related`
-//! selects the findings about the cluster that may explain the failure. In the mesh, `chain` follows a call to the
-//! proxies, and `intentions` judges its caller.
+//! `connections` tries the ports that `caller` would use, `resolution` compares the responses of `dns` with the catalog, and
+//! `related` selects the findings about the cluster that may explain the failure. In the mesh, `chain` follows a call to the
+//! proxies, and `intentions` judges its caller. `callees` follows the service's own calls.
 //!
 //! Each step adds to one `Report` (`report`), which also records what could not be examined and determines the exit
 //! code.
 
 mod agent;
+mod callees;
+mod caller;
 mod calls;
 mod chain;
+mod connections;
 mod datacenters;
 mod dns;
 mod duplicates;
@@ -88,6 +91,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             .unexamined("This machine's agent, since another one is addressed: unset -http-addr and CONSUL_HTTP_ADDR.");
     }
 
+    let listed = troubles.as_ref().and_then(|read| read.as_ref().ok()).cloned().unwrap_or_default();
     let has_catalog = agent::examine(&client, troubles, &mut report);
     if examines_installed && !was_absent && !is_remote {
         config = installed_config_of(&target, &mut report);
@@ -114,7 +118,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             let dns = dns::Listener::find(&target, config.as_ref(), matches.get_one("dns-addr").copied());
             let access = service::Access { has_catalog, may_have_acls: target.may_have_acls() };
             let caller = flag_value(matches, "from");
-            report = service::examine(&client, name, caller.as_deref(), dns, access, report);
+            report = service::examine(&client, name, caller.as_deref(), dns, access, &listed, report);
         } else {
             report.unexamined(format!("The service {name}: the agent cannot be queried."));
         }

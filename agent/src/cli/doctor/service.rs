@@ -1,12 +1,12 @@
 //! `doctor SERVICE`: follows a service from its registration through the catalog and its checks to DNS.
 
 use super::agent::of_callers;
+use super::caller::Caller;
 use super::dns::{self, Listener};
 use super::name::{Lookup, NameError};
 use super::report::{Finding, Report, cause_lines};
 use super::resolution::resolve;
-use super::target::Location;
-use super::{calls, chain, datacenters, duplicates, ports, related};
+use super::{callees, calls, chain, connections, datacenters, duplicates, related};
 use crate::cli::client::{self, Client, ClientError};
 use crate::cli::votes::{self, MonitoredCheck};
 use lictor_api::http::wire::WireTrouble;
@@ -43,6 +43,22 @@ pub(super) struct Access {
     pub(super) may_have_acls: bool,
 }
 
+/// The service, and the place from which it is examined.
+#[derive(Clone, Copy)]
+pub(super) struct Subject<'a> {
+    pub(super) name: &'a str,
+    pub(super) caller: Option<Caller<'a>>,
+    pub(super) dns: &'a Listener,
+    /// Those of the whole datacenter.
+    troubles: &'a [WireTrouble],
+}
+
+impl Subject<'_> {
+    pub(super) fn own_troubles(&self) -> impl Iterator<Item = &WireTrouble> {
+        self.troubles.iter().filter(|trouble| trouble.service.eq_ignore_ascii_case(self.name))
+    }
+}
+
 /// What the catalog has of the service.
 pub(super) struct Catalog {
     pub(super) instances: Vec<HealthEntry>,
@@ -54,8 +70,18 @@ pub(super) struct Catalog {
 impl Catalog {
     /// `endpoint`: `service` for its instances, or `connect` for its proxies.
     pub(super) fn read(client: &Client, endpoint: &str, name: &str) -> Result<Self, ClientError> {
-        let path = format!("/v1/health/{endpoint}/{}", client::escape(name));
-        let response = client.send_ok(Request::get(&path).queries([("stale", String::new()), client::NO_CALLER]))?;
+        Self::read_filtered(client, endpoint, name, "")
+    }
+
+    pub(super) fn read_filtered(
+        client: &Client,
+        endpoint: &str,
+        name: &str,
+        filter: &str,
+    ) -> Result<Self, ClientError> {
+        let request = Request::get(&format!("/v1/health/{endpoint}/{}", client::escape(name)));
+        let request = request.queries((!filter.is_empty()).then(|| ("filter", filter.to_owned())));
+        let response = client.send_ok(request.queries([("stale", String::new()), client::NO_CALLER]))?;
         Ok(Self {
             instances: response.json()?,
             is_filtered: response.is_filtered(),
@@ -84,6 +110,7 @@ pub(super) fn examine(
     caller: Option<&str>,
     mut dns: Listener,
     access: Access,
+    troubles: &[WireTrouble],
     machine: Report,
 ) -> Report {
     let parse =
@@ -120,15 +147,24 @@ pub(super) fn examine(
     }
 
     let chain = access.has_catalog.then(|| chain::of_service(client, &lookup.service));
-    let (mut report, mut nodes) = look_up(client, &lookup, caller, chain.as_ref(), &dns, access);
+    let mut of_caller = Report::default();
+    let known_caller = match caller {
+        Some(name) if access.has_catalog => Some(Caller::examine(client, name, &mut of_caller)),
+        _ => None,
+    };
+    let subject = Subject { name: &lookup.service, caller: known_caller, dns: &dns, troubles };
+    let (mut report, mut nodes) = look_up(client, &lookup, &subject, chain.as_ref(), access);
     if report.findings.iter().any(|finding| finding.name == "dns-differs") {
         client.block_on(async { tokio::time::sleep(SETTLE_TIME).await });
-        (report, nodes) = look_up(client, &lookup, caller, chain.as_ref(), &dns, access);
+        (report, nodes) = look_up(client, &lookup, &subject, chain.as_ref(), access);
     }
+    report.findings.append(&mut of_caller.findings);
+    report.notes.append(&mut of_caller.notes);
 
     related::add(machine.findings, &lookup.service, &nodes, &mut report);
     if let Some(chain) = chain {
         calls::examine_traffic(client, &lookup.service, chain.ok(), caller, &mut report);
+        callees::examine(client, &lookup.service, troubles, &mut report);
     }
     report
 }
@@ -157,12 +193,11 @@ fn examine_votes(client: &Client, name: &str, report: &mut Report) {
 fn look_up(
     client: &Client,
     lookup: &Lookup,
-    caller: Option<&str>,
+    subject: &Subject<'_>,
     chain: Option<&Result<Chain, ClientError>>,
-    dns: &Listener,
     access: Access,
 ) -> (Report, BTreeSet<String>) {
-    let name = &*lookup.service;
+    let Subject { name, dns, .. } = *subject;
     let mut report = Report::default();
     let catalog = match access.has_catalog.then(|| Catalog::read(client, "service", name)) {
         Some(Ok(catalog)) => Some(catalog),
@@ -189,14 +224,9 @@ fn look_up(
         !is_hidden
     });
 
-    let is_local = dns.location == Location::Local;
     match catalog.as_ref().zip(chain) {
         Some((catalog, chain)) if catalog.instances.is_empty() => {
-            if let Ok(chain) = chain
-                && chain::is_virtual(chain)
-            {
-                report.notes.push(format!("{name} has no instance, and its calls in the mesh go to other targets."));
-                chain::examine(client, chain, caller, is_local, &mut report);
+            if chain.as_ref().is_ok_and(|chain| connections::examine_mesh_only(client, subject, chain, &mut report)) {
                 return (report, BTreeSet::new());
             }
             report.add(registration(client, name, access));
@@ -207,14 +237,7 @@ fn look_up(
         }
         Some((catalog, chain)) => {
             report.findings.extend(checks(catalog, dns.only_passing));
-            if examine_connections(client, name, catalog, dns, &mut report) {
-                match chain {
-                    Ok(chain) => chain::examine(client, chain, caller, is_local, &mut report),
-                    Err(error) => report.unexamined(format!("The discovery chain: {error}")),
-                }
-            } else if caller.is_some() {
-                report.notes.push(format!("No proxy of {name} was found, so callers cannot reach it through the mesh, and no intention applies."));
-            }
+            connections::examine(client, subject, catalog, chain, &mut report);
             duplicates::examine(client, Some(name), &mut report);
         }
         None => {}
@@ -237,35 +260,6 @@ fn look_up(
 
     let instances = catalog.into_iter().flat_map(|catalog| catalog.instances);
     (report, instances.map(|instance| instance.node.name).collect())
-}
-
-/// Whether callers can connect to the usable instances: through their proxies, or else at their own ports.
-/// Returns whether the service has proxies.
-fn examine_connections(client: &Client, name: &str, catalog: &Catalog, dns: &Listener, report: &mut Report) -> bool {
-    let is_up = catalog.usable(dns.only_passing).next().is_some();
-    let proxies = match Catalog::read(client, "connect", name) {
-        Ok(proxies) => proxies,
-        Err(error) => {
-            report.unexamined(format!("The proxies: {error}"));
-            return false;
-        }
-    };
-
-    if proxies.instances.is_empty() && !proxies.is_filtered {
-        let healthy = catalog.usable(dns.only_passing).filter(|instance| instance.retained.is_none());
-        report.findings.extend(ports::closed(healthy, dns.location == Location::Local));
-        return false;
-    }
-    if is_up && !proxies.is_filtered && proxies.usable(false).next().is_none() {
-        let lines = proxies.instances.iter().filter_map(|proxy| Some(describe(proxy, obstacle(proxy, false)?)));
-        let cause = cause_lines(lines.take(LISTED_MAX));
-        let remedy = "Callers in the mesh cannot reach the service. Start or repair its proxies.";
-        report.add(Finding::critical("proxies-failing", "No healthy proxy", cause, remedy));
-    }
-    if report.findings.is_empty() && dns.location == Location::Local {
-        report.findings.extend(ports::closed_behind_proxy(client, name));
-    }
-    true
 }
 
 /// Why the catalog has no instance.

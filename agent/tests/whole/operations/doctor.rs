@@ -345,7 +345,7 @@ async fn a_name_that_does_not_resolve_is_explained() {
     let proxy =
         json!({"Name": "proxy", "Kind": "connect-proxy", "Port": 1, "Proxy": destination, "Check": {"TTL": "1h"}});
     secure.put(&client, root, "/v1/agent/service/register", proxy).await;
-    assert!(named(&client, &args("web"), "proxies-failing").await.starts_with("proxy on client4"));
+    assert!(named(&client, &args("web"), "proxies-failing").await.starts_with("the proxy of web on client4"));
     secure.put(&client, root, "/v1/agent/service/deregister/proxy", Value::Null).await;
 
     secure.put(&client, &web, "/v1/agent/service/maintenance/web?enable=true&reason=deploy+7", Value::Null).await;

@@ -7,3 +7,4 @@ mod disruptions;
 mod doctor;
 mod operate;
 mod troubles;
+mod verdicts;

@@ -1,0 +1,112 @@
+//! Follows the calls that a failing service makes, to the services that are down or that the calls do not reach.
+
+use super::report::{Finding, Report, cause_lines};
+use super::service::LISTED_MAX;
+use crate::cli::client::Client;
+use crate::cli::traffic;
+use lictor_api::http::wire::{ServiceHealth, WireTrouble, argument};
+use lictor_catalog::model::folded;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// The findings that a failure of a called service can cause.
+const SYMPTOMS: [&str; 4] =
+    ["checks-failing", "calls-failing", WireTrouble::CALLER_REPORTS, WireTrouble::BELOW_MINIMUM];
+
+/// The called services of each caller, by folded names.
+type Calls = BTreeMap<String, BTreeSet<String>>;
+
+/// Puts the causes before the other findings, the most distant first. For a service that works, they are notes.
+pub(super) fn examine(client: &Client, service: &str, troubles: &[WireTrouble], report: &mut Report) {
+    if !troubles.iter().any(|trouble| is_cause(trouble) && !trouble.service.eq_ignore_ascii_case(service)) {
+        return;
+    }
+
+    let mut calls = Calls::new();
+    for (caller, callee) in identified_lookups(troubles).chain(failing_calls(client)) {
+        calls.entry(folded(&caller).into_owned()).or_default().insert(folded(&callee).into_owned());
+    }
+    let causes = causes(&folded(service), &calls, troubles).into_iter().rev().take(LISTED_MAX);
+
+    if report.findings.iter().any(|finding| SYMPTOMS.contains(&&*finding.name)) {
+        report.findings.splice(..0, causes);
+    } else {
+        report.notes.extend(causes.map(|finding| format!("{}. {}", finding.title, finding.remedy)));
+    }
+}
+
+fn is_cause(trouble: &WireTrouble) -> bool {
+    is_unavailable(trouble) || trouble.condition == WireTrouble::CALLS_UNDELIVERED
+}
+
+fn is_unavailable(trouble: &WireTrouble) -> bool {
+    matches!(trouble.health(), ServiceHealth::Down | ServiceHealth::Maintenance | ServiceHealth::Missing)
+}
+
+/// A caller that is only inferred is left out, since it may be another program on its node.
+fn identified_lookups(troubles: &[WireTrouble]) -> impl Iterator<Item = (String, String)> {
+    troubles.iter().flat_map(|trouble| {
+        let callers = trouble.asked_by.iter().filter(|caller| !trouble.probably_asked_by.contains(caller));
+        callers.map(|caller| (caller.clone(), trouble.service.clone()))
+    })
+}
+
+/// Reports are optional, so an error only leaves them out.
+fn failing_calls(client: &Client) -> impl Iterator<Item = (String, String)> {
+    let flows = traffic::read(client, None, None).into_iter().flat_map(|traffic| traffic.rows);
+    // A service in another datacenter has its name only.
+    flows.filter(|flow| flow.failing && !flow.to.contains('@')).map(|flow| (flow.from, flow.service))
+}
+
+/// The causes that calls from `service` lead to, the nearest first.
+fn causes(service: &str, calls: &Calls, troubles: &[WireTrouble]) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let mut visited = BTreeSet::from([service]);
+    let mut paths = VecDeque::from([(service, format!("{service} calls"))]);
+    while let Some((caller, path)) = paths.pop_front() {
+        for callee in calls.get(caller).into_iter().flatten().filter(|callee| visited.insert(callee)) {
+            let is_of_caller = |trouble: &WireTrouble| trouble.asked_by.iter().any(|name| folded(name) == caller);
+            let mut own = troubles.iter().filter(|trouble| is_cause(trouble) && folded(&trouble.service) == **callee);
+            let cause = own.find(|trouble| is_unavailable(trouble) || is_of_caller(trouble));
+            findings.extend(cause.map(|trouble| finding(caller, &path, trouble)));
+            paths.push_back((callee, format!("{path} {callee}, which calls")));
+        }
+    }
+    findings
+}
+
+fn finding(caller: &str, path: &str, trouble: &WireTrouble) -> Finding {
+    let callee = &trouble.service;
+    let state = match trouble.health() {
+        ServiceHealth::Down => "down",
+        ServiceHealth::Missing => "missing",
+        ServiceHealth::Maintenance => "in maintenance",
+        _ => "not reached",
+    };
+
+    let title = format!("{callee}, which {caller} calls, is {state}");
+    let cause = cause_lines([format!("{path} {callee}"), format!("{}: {}", trouble.check, trouble.output)]);
+    let remedy = format!("Begin with `lictor doctor -from={} {}`.", argument(caller), argument(callee));
+    Finding::critical("callee-failing", &title, cause, remedy).of(callee)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn causes_are_found_through_other_services_and_cycles() {
+        let edges = [("web", "api"), ("api", "web db cache"), ("db", "api"), ("blog", "mail")];
+        let calls = edges.map(|(caller, callees)| (caller.to_owned(), callees.split(' ').map(str::to_owned).collect()));
+        let trouble = |service: &str, health: &str| WireTrouble {
+            service: service.to_owned(),
+            health: health.to_owned(),
+            ..WireTrouble::default()
+        };
+        let troubles = [("web", "down"), ("api", "degraded"), ("DB", "down"), ("mail", "down")];
+
+        let found = causes("web", &calls.into(), &troubles.map(|(service, health)| trouble(service, health)));
+        let [finding] = &found[..] else { panic!("{found:?}") };
+        assert_eq!(finding.title, "DB, which api calls, is down");
+        assert!(finding.cause.starts_with("web calls api, which calls DB\n"), "{}", finding.cause);
+    }
+}
