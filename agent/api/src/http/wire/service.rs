@@ -274,6 +274,8 @@ pub(in crate::http) struct CatalogService<'a> {
     service_weights: WireWeights,
     service_meta: &'a BTreeMap<String, String>,
     service_port: u16,
+    #[serde(skip_serializing_if = "Ports::is_empty")]
+    service_ports: Ports<'a>,
     service_socket_path: &'a str,
     service_enable_tag_override: bool,
     service_proxy: Proxy<'a>,
@@ -302,7 +304,7 @@ impl<'a> CatalogService<'a> {
             enable_tag_override,
             proxy: _,
             connect,
-            extension: Extension { locality, ports: _ },
+            extension: Extension { locality, ports },
             create_index,
             modify_index,
         } = service;
@@ -322,6 +324,7 @@ impl<'a> CatalogService<'a> {
             service_weights: (*weights).into(),
             service_meta: meta,
             service_port: *port,
+            service_ports: Ports(ports),
             service_socket_path: socket_path,
             service_enable_tag_override: *enable_tag_override,
             service_proxy: Proxy::new(service, ProxyForm::Catalog),
