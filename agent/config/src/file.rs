@@ -2,7 +2,7 @@
 
 use super::encoding::decode;
 use super::error::ConfigError;
-use super::hcl::{self, HclError};
+use super::hcl::{self, HclError, Limits};
 use super::raw::Raw;
 use super::tree::{Json, Repeated};
 use lictor_base::json::{TooManyValues, check_size};
@@ -16,6 +16,9 @@ use std::path::{Path, PathBuf};
 
 /// Maximum size of a configuration file in bytes.
 const SIZE_MAX: u64 = 16 << 20;
+
+/// Enough for 32,000 rules of a policy. A policy that a server has stored is too short for so many values.
+const DOCUMENT_LIMITS: Limits = Limits { containers: 1 << 16, values: 1 << 20, ..Limits::NONE };
 
 /// The name of a file in messages, and its content.
 pub type Named = (String, Map<String, Value>);
@@ -55,23 +58,23 @@ pub(crate) fn parse(
 ) -> Result<Map<String, Value>, ConfigError> {
     let mut repeated = Repeated::new();
     let map =
-        parse_bounded(text, format, &mut repeated, usize::MAX).map_err(|HclError { line, column, message }| {
+        parse_bounded(text, format, &mut repeated, Limits::NONE).map_err(|HclError { line, column, message }| {
             ConfigError::Syntax { file: name.to_owned(), line, column, message }
         })?;
     warnings.extend(repeated.iter().map(|key| written_twice(name, key)));
     Ok(map)
 }
 
-/// As [`parse`], with a limit for [`hcl::parse`].
+/// As [`parse`], with limits for [`hcl::parse`].
 fn parse_bounded(
     text: &str,
     format: Format,
     repeated: &mut Repeated,
-    containers: usize,
+    limits: Limits,
 ) -> Result<Map<String, Value>, HclError> {
     // HCL includes JSON.
     match if text.trim_start().starts_with('{') { Format::Json } else { format } {
-        Format::Hcl => hcl::parse(text, repeated, containers),
+        Format::Hcl => hcl::parse(text, repeated, limits),
         Format::Json if text.trim().is_empty() => Ok(Map::new()),
         Format::Json => match json(text, repeated) {
             Ok(Value::Object(map)) => Ok(map),
@@ -109,15 +112,17 @@ pub enum DocumentError {
 
 /// Parses a text in HCL, or in JSON if it begins with a brace, in which each key may be written once.
 pub fn parse_once(text: &str) -> Result<Map<String, Value>, DocumentError> {
-    let (map, tolerated) = parse_policy(text)?;
+    let (map, tolerated) = parse_document(text, Limits { allows_open_interpolation: false, ..DOCUMENT_LIMITS })?;
     tolerated.map_or(Ok(map), Err)
 }
 
 /// As [`parse_once`], but accepts a key that is written twice, and text after the end of JSON. The first such mistake
 /// is returned with the result.
 pub fn parse_policy(text: &str) -> Result<(Map<String, Value>, Option<DocumentError>), DocumentError> {
-    /// Enough for 32,000 rules of a policy.
-    const CONTAINERS_MAX: usize = 1 << 16;
+    parse_document(text, DOCUMENT_LIMITS)
+}
+
+fn parse_document(text: &str, limits: Limits) -> Result<(Map<String, Value>, Option<DocumentError>), DocumentError> {
     let format = if text.trim_start().starts_with('{') { Format::Json } else { Format::Hcl };
     let mut tolerated = None;
     let mut text = Cow::Borrowed(text);
@@ -126,7 +131,7 @@ pub fn parse_policy(text: &str) -> Result<(Map<String, Value>, Option<DocumentEr
         check_size(text.as_bytes())?;
     }
     let mut repeated = Repeated::new();
-    let map = parse_bounded(&text, format, &mut repeated, CONTAINERS_MAX)
+    let map = parse_bounded(&text, format, &mut repeated, limits)
         .map_err(|HclError { line, column, message }| DocumentError::Syntax { line, column, message })?;
     Ok((map, tolerated.or_else(|| repeated.pop_first().map(DocumentError::Repeated))))
 }

@@ -22,12 +22,27 @@ pub(crate) struct HclError {
     pub message: String,
 }
 
-/// Parses a whole file with at most this many blocks, labels and lists, which take far more memory than their text.
+/// What a text may contain.
+#[derive(Clone, Copy)]
+pub(crate) struct Limits {
+    /// The number of blocks, labels and lists, which take far more memory than their text.
+    pub containers: usize,
+    /// The number of values.
+    pub values: usize,
+    /// Whether `${` may be open at the end of a line, as in Consul. The text then takes in the following keys.
+    pub allows_open_interpolation: bool,
+}
+
+impl Limits {
+    pub(crate) const NONE: Self = Self { containers: usize::MAX, values: usize::MAX, allows_open_interpolation: true };
+}
+
+/// Parses a whole file.
 ///
 /// # Errors
 /// [`HclError`] at the first syntax error.
-pub(crate) fn parse(text: &str, repeated: &mut Repeated, containers: usize) -> Result<Map<String, Value>, HclError> {
-    let mut parser = Parser { text, at: 0, repeated, containers, is_json: false, outline: None };
+pub(crate) fn parse(text: &str, repeated: &mut Repeated, limits: Limits) -> Result<Map<String, Value>, HclError> {
+    let mut parser = Parser { text, at: 0, repeated, limits, is_json: false, outline: None };
     parser.body(false, 0).map_err(|OffsetError { at, message }| {
         let (line, column) = line_and_column(text, at);
         HclError { line, column, message }
@@ -39,7 +54,7 @@ pub(crate) fn keys(text: &str) -> Vec<Key> {
     let is_json = text.trim_start().starts_with('{');
     let repeated = &mut Repeated::new();
     let outline = Some(Outline::default());
-    let mut parser = Parser { text, at: 0, repeated, containers: usize::MAX, is_json, outline };
+    let mut parser = Parser { text, at: 0, repeated, limits: Limits::NONE, is_json, outline };
     // A syntax error only ends the outline.
     let _ =
         if is_json { parser.skip().and_then(|()| parser.value(0)).map(drop) } else { parser.body(false, 0).map(drop) };
@@ -118,8 +133,8 @@ struct Parser<'a, 'b> {
     text: &'a str,
     at: usize,
     repeated: &'b mut Repeated,
-    /// Number of blocks, labels and lists that may still follow.
-    containers: usize,
+    /// What may still follow.
+    limits: Limits,
     /// JSON is HCL, except for its strings.
     is_json: bool,
     outline: Option<Outline>,
@@ -131,10 +146,10 @@ impl<'a> Parser<'a, '_> {
     }
 
     fn count(&mut self, containers: usize) -> Result<(), OffsetError> {
-        let Some(left) = self.containers.checked_sub(containers) else {
+        let Some(left) = self.limits.containers.checked_sub(containers) else {
             return self.error("too many blocks and lists; split the text");
         };
-        self.containers = left;
+        self.limits.containers = left;
         Ok(())
     }
 
@@ -280,6 +295,11 @@ impl<'a> Parser<'a, '_> {
     }
 
     fn value(&mut self, depth: u32) -> Result<Value, OffsetError> {
+        let Some(left) = self.limits.values.checked_sub(1) else {
+            return self.error("too many values; split the text");
+        };
+        self.limits.values = left;
+
         match self.peek() {
             Some('"') => self.string().map(Value::String),
             Some('{') => self.block(self.at, depth),
@@ -369,6 +389,9 @@ impl<'a> Parser<'a, '_> {
             match c {
                 '"' if braces == 0 => return Ok(out),
                 '\n' if braces == 0 => return error_at(start, "this text does not end on its line; use <<EOF"),
+                '\n' if !self.limits.allows_open_interpolation => {
+                    return error_at(start, "this text has a ${ that does not end on its line; close it, or use <<EOF");
+                }
                 '\\' if braces == 0 => out.push(self.escape(here)?),
                 '{' if braces > 0 || out.ends_with('$') => {
                     braces += 1;
@@ -465,7 +488,7 @@ mod tests {
     use serde_json::json;
 
     fn read(text: &str) -> Result<Map<String, Value>, HclError> {
-        parse(text, &mut Repeated::new(), usize::MAX)
+        parse(text, &mut Repeated::new(), Limits::NONE)
     }
 
     #[track_caller]

@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 /// HCL. It is not checked by writing it again, because lictor does not write HCL.
 pub fn hcl(bytes: &[u8]) -> Verdict {
     let text = encoding::decode(bytes).map_err(|error| error.to_string())?;
-    hcl::parse(&text, &mut Repeated::new(), usize::MAX).map(drop).map_err(|error| error.to_string())
+    hcl::parse(&text, &mut Repeated::new(), hcl::Limits::NONE).map(drop).map_err(|error| error.to_string())
 }
 
 /// A JSON file.
