@@ -57,6 +57,10 @@ pub(crate) fn delete(context: &Context<'_>, call: &Call, path: &str) -> Result<P
 /// As [`prepare`], with the further rules for what clients write.
 pub fn validate(entry: &mut ConfigEntry) -> Result<(), Reply> {
     crate::http::id_limit::entry(entry.name())?;
+    // No path can name such an entry, so it could not be deleted.
+    if entry.name().contains(char::is_control) {
+        return Err(invalid(Invalid("the Name has a control character, such as a line break".to_owned())));
+    }
     prepare(entry).and_then(|()| support::check(entry)).map_err(invalid)
 }
 
