@@ -212,7 +212,7 @@ fn blocks(value: &Value) -> impl Iterator<Item = &Map<String, Value>> {
 }
 
 /// A parsed definition.
-pub(crate) enum Spec {
+pub enum Spec {
     /// A service, and then its sidecar if it has one.
     Service(Vec<ServiceSpec>),
     Check(Box<CheckSpec>),
@@ -223,12 +223,7 @@ impl Spec {
     ///
     /// # Errors
     /// [`ConfigError::Definition`], which names the definition and the key as the file spells it.
-    pub(crate) fn read(
-        what: DefinitionKind,
-        file: &str,
-        number: usize,
-        definition: &Value,
-    ) -> Result<Self, ConfigError> {
+    pub fn read(what: DefinitionKind, file: &str, number: usize, definition: &Value) -> Result<Self, ConfigError> {
         let read = match what {
             DefinitionKind::Service => {
                 ServiceSpec::parse(definition).and_then(check_single_endpoint).and_then(|service| {
@@ -253,7 +248,7 @@ impl Spec {
         }
     }
 
-    pub(crate) fn services(self) -> Vec<ServiceSpec> {
+    pub fn services(self) -> Vec<ServiceSpec> {
         if let Self::Service(specs) = self { specs } else { Vec::new() }
     }
 
@@ -261,14 +256,14 @@ impl Spec {
         if let Self::Check(spec) = self { Some(*spec) } else { None }
     }
 
-    pub(crate) fn warnings(&self) -> Vec<&String> {
+    pub fn warnings(&self) -> Vec<&String> {
         match self {
             Self::Service(specs) => specs.iter().flat_map(|spec| &spec.warnings).collect(),
             Self::Check(spec) => spec.warnings.iter().collect(),
         }
     }
 
-    pub(crate) fn checks(&self) -> Vec<&CheckSpec> {
+    pub fn checks(&self) -> Vec<&CheckSpec> {
         match self {
             Self::Service(specs) => specs.iter().flat_map(|spec| &spec.checks).collect(),
             Self::Check(spec) => vec![&**spec],

@@ -53,7 +53,7 @@ pub use audit::{AuditConfig, AuditFile};
 pub use auto_config::{Authorization, AutoConfig, Introduction};
 #[doc(hidden)]
 pub use cluster_listeners::ClusterListeners;
-pub use definition::DefinitionKind;
+pub use definition::{DefinitionKind, Spec};
 pub use dns::{DnsConfig, Soa};
 pub use error::ConfigError;
 pub use file::{BOOTSTRAP_ONCE, Format};

@@ -49,7 +49,7 @@ pub use record::{RecordDecodeError, RecordKey, RecordKind};
 pub use service_state::DeniedServices;
 pub use sidecar::is_sidecar_of;
 pub use spec::ServiceSpec;
-pub use spec::tagged_addresses;
+pub use spec::{tagged_addresses, with_agent_defaults};
 pub use state::Key;
 pub use state::{Acceptance, ChecksById, Local, LocalOptions, Services};
 pub use sync::{AntiEntropy, FetchResult, SyncEffect, SyncError, SyncOptions, SyncTicket, WithdrawnServices};

@@ -76,10 +76,7 @@ impl ServiceSpec {
             ..Service::default()
         };
         validate(&service, &object)?;
-        let mut service = with_default_tagged_addresses(service);
-        if let Some(proxy) = Proxy::of(&service).filter(|proxy| !proxy.upstreams.is_empty()) {
-            service.proxy = proxy.with_upstream_types().to_json();
-        }
+        let service = with_agent_defaults(service);
         let checks = inner_checks(&object, &service)?;
         let mut warnings = name_warnings(&service);
         warnings.extend(
@@ -148,6 +145,16 @@ pub fn tagged_addresses(service: &Object<'_>) -> Result<BTreeMap<String, Service
         Ok((tag.to_owned(), ServiceAddress { address: fields.string("Address")?, port: fields.port("Port")? }))
     };
     service.named_objects("TaggedAddresses")?.into_iter().map(one).collect()
+}
+
+/// The service with what an agent adds to a definition, and the catalog's API does not.
+#[must_use]
+pub fn with_agent_defaults(service: Service) -> Service {
+    let mut service = with_default_tagged_addresses(service);
+    if let Some(proxy) = Proxy::of(&service).filter(|proxy| !proxy.upstreams.is_empty()) {
+        service.proxy = proxy.with_upstream_types().to_json();
+    }
+    service
 }
 
 /// A service with an IP address offers it under `lan_ipv4` and `wan_ipv4` (or `_ipv6`), as Consul's agent does.

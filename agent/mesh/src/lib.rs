@@ -27,7 +27,7 @@ pub use data::{Data, Extent, Health, Instance, Instances, Leaf, Registration, Ro
 pub use follow::{follow, follow_for_envoy};
 pub use intentions::Intentions;
 pub use lictor_client::rows::TaggedAddress;
-pub use resource::{Remote, Resource};
+pub use resource::{DEFAULT_POLICY_HEADER, Remote, Resource};
 pub use snapshot::{
     ExposedPath, Inbound, Ingress, LinkedService, LocalTarget, MeshGateway, Network, Outbound, Redirection, Role,
     Sidecar, Snapshot, is_bound,

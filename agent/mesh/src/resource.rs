@@ -17,7 +17,7 @@ use std::fmt;
 use std::sync::Arc;
 
 /// On responses of `connect/intentions/match`: `allow` or `deny`, for what no intention matches.
-const DEFAULT_POLICY_HEADER: &str = "x-lictor-default-intention-policy";
+pub const DEFAULT_POLICY_HEADER: &str = "x-lictor-default-intention-policy";
 
 /// Another datacenter, or `None` for the agent's own.
 pub type Remote = Option<String>;

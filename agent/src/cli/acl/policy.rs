@@ -47,9 +47,12 @@ pub(crate) fn create(matches: &ArgMatches, environment: &Environment) -> Result<
 }
 
 /// The agent ignores rules of other editions of Consul, and warns only in its log.
+pub(crate) fn ignored_rules(rules: &str) -> Vec<String> {
+    Rules::parse(rules).unwrap_or_default().ignored.iter().map(ToString::to_string).collect()
+}
+
 fn warnings(policy: &Policy) -> String {
-    let parsed = Rules::parse(policy.rules.as_deref().unwrap_or_default()).unwrap_or_default();
-    parsed.ignored.iter().map(|ignored| format!("Warning: {ignored}\n")).collect()
+    ignored_rules(policy.rules.as_deref().unwrap_or_default()).iter().map(|text| format!("Warning: {text}\n")).collect()
 }
 
 fn by_id(client: &Client, start: &str) -> Result<String, CommandError> {

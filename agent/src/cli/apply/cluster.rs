@@ -11,7 +11,7 @@ use crate::cli::verb::CommandError;
 use lictor_api::http::acl::policies;
 use lictor_catalog::mesh::{self, ConfigEntry};
 use lictor_catalog::model::EXTERNAL_SOURCE_KEY;
-use lictor_catalog::model::{AclPolicy, LOCK_FLAGS, SEMAPHORE_FLAGS};
+use lictor_catalog::model::{AclPolicy, LOCK_FLAGS, SEMAPHORE_FLAGS, SERF_HEALTH};
 use lictor_client::rows::Pair;
 use lictor_client::{Request, Response};
 use serde::de::DeserializeOwned;
@@ -48,10 +48,14 @@ pub(super) struct Stored {
 pub(super) enum Protection {
     #[error("it is built in")]
     BuiltIn,
-    #[error("it belongs to an agent or a mirror, or lacks the metadata external-node=true")]
-    NotExternal,
-    #[error("it has a token, a session or no name")]
+    #[error("it belongs to an agent or a mirror")]
+    OfAgent,
+    #[error("no file has adopted it, so it lacks the metadata external-node=true")]
+    Unadopted,
+    #[error("it has a token or a session")]
     PrivateQuery,
+    #[error("it has no name")]
+    NamelessQuery,
     #[error("a session has locked it")]
     Locked,
     #[error("it belongs to a program's lock or semaphore")]
@@ -60,7 +64,7 @@ pub(super) enum Protection {
     LockedFolder,
     #[error("it has an external-source")]
     ExternalSource,
-    #[error("it holds a secret")]
+    #[error("it may hold a secret, such as a private key or the header of a check")]
     Secret,
     #[error("it has services that the token may not read")]
     HiddenServices,
@@ -192,6 +196,8 @@ impl Reader<'_> {
     fn list(&mut self, kind: Kind, request: Request) -> Result<Vec<Value>, ClientError> {
         let (rows, is_filtered) = match self.connection.read(kind, request)?.success() {
             Err(error) if error.missing_rule().is_some() => (Vec::new(), true),
+            // Consul lacks the kinds that are newer than its version.
+            Err(ClientError::Status { body, .. }) if body.contains("invalid config entry kind") => (Vec::new(), false),
             response => response.and_then(|response| Ok((rows(&response)?, response.is_filtered())))?,
         };
         if is_filtered || self.connection.is_denied_anonymously {
@@ -236,9 +242,13 @@ impl Reader<'_> {
     }
 
     fn nodes(&mut self) -> Result<(), ClientError> {
-        let request = Request::get("/v1/internal/ui/nodes").query("filter", r#"Meta["external-node"] == "true""#);
-        for row in self.list(Kind::Node, request)? {
-            let object = Object::node(ExternalNode::from_dump(&row).map_err(undecodable)?);
+        let filter = format!(r#"Meta["external-node"] == "true" or not Checks.CheckID == "{SERF_HEALTH}""#);
+        for row in self.list(Kind::Node, Request::get("/v1/internal/ui/nodes").query("filter", filter))? {
+            let node = ExternalNode::from_dump(&row).map_err(undecodable)?;
+            if node.is_of_agent() && !node.is_adopted() {
+                continue;
+            }
+            let object = Object::node(node);
             // Deleting a node would delete its hidden services too.
             let may_hide = self.cluster.filtered_kinds.contains(&Kind::Node) && self.is_surplus(&object);
             let has_hidden =
@@ -260,7 +270,8 @@ impl Reader<'_> {
 
     fn add_node(&mut self, object: Object, has_hidden: bool) {
         let protection = object.as_node().and_then(|node| match node {
-            _ if !node.is_external() => Some(Protection::NotExternal),
+            _ if node.is_of_agent() => Some(Protection::OfAgent),
+            _ if !node.is_adopted() => Some(Protection::Unadopted),
             _ if node.has_external_source() => Some(Protection::ExternalSource),
             _ if node.has_secrets() => Some(Protection::Secret),
             _ => has_hidden.then_some(Protection::HiddenServices),
@@ -270,9 +281,13 @@ impl Reader<'_> {
 
     fn queries(&mut self) -> Result<(), ClientError> {
         for row in self.list(Kind::Query, Request::get("/v1/query"))? {
-            let is_private = row["Name"] == "" || row["Token"] != "" || row["Session"] != "";
-            let object = Object::definition(Kind::Query, row.clone());
-            self.add(Stored::new(object, &row, is_private.then_some(Protection::PrivateQuery)));
+            let protection = match (text(&row["Name"]), text(&row["Template"]["Type"])) {
+                // Only its ID identifies it, and it ends with its session.
+                ("", "") => continue,
+                _ if row["Token"] != "" || row["Session"] != "" => Some(Protection::PrivateQuery),
+                (name, _) => name.is_empty().then_some(Protection::NamelessQuery),
+            };
+            self.add(Stored::new(Object::definition(Kind::Query, row.clone()), &row, protection));
         }
         Ok(())
     }

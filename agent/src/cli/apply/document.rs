@@ -13,11 +13,13 @@ use lictor_base::nearest::nearest;
 use lictor_catalog::mesh::{ConfigEntry, DecodeError};
 use lictor_config::ConfigError;
 use lictor_config::encoding::{self, EncodingError};
-use lictor_config::file::{self, DocumentError};
+use lictor_config::file::DocumentError;
+use lictor_local::checks::monitored;
 use serde_json::{Map, Value};
 
 pub(super) const KEYS: &str = "keys";
 pub(super) const SCOPE: &str = "scope";
+const RULES_FILE: &str = "RulesFile";
 
 /// The content of one file.
 pub(super) enum Document {
@@ -27,6 +29,11 @@ pub(super) enum Document {
         /// The rest of each name, and its value in base64.
         values: Vec<(String, String)>,
         directory: Option<String>,
+    },
+    /// A policy whose rules are in a file of their own. [`policy_with_rules`] completes it.
+    Policy {
+        fields: Map<String, Value>,
+        rules_file: String,
     },
     /// Patterns.
     Scope(Vec<String>),
@@ -50,7 +57,7 @@ pub(super) enum InvalidDocument {
     /// In the words of the servers.
     #[error("{0}")]
     Refused(String),
-    #[error("it has no Kind; every .hcl and .json file must be a document, or lie in the Directory of a keys document")]
+    #[error("it has no Kind, so it is no document")]
     NoKind,
     #[error("unknown {what} {name:?}{}", .near.map(|near| format!("; did you mean {near:?}?")).unwrap_or_default())]
     Unknown { what: &'static str, name: String, near: Option<&'static str> },
@@ -60,6 +67,10 @@ pub(super) enum InvalidDocument {
     Missing(&'static str),
     #[error("{0} is not supported here; leave it out")]
     Unsupported(String),
+    #[error(
+        "no monitor would run the check {check:?}: {cause}. Give it such a target, or none if another program updates it"
+    )]
+    Unmonitored { check: String, cause: monitored::Unsupported },
     #[error("{0} is declared twice; give each its own ID")]
     Duplicate(String),
     #[error("the value of {0:?} is no string; write it in quotes")]
@@ -90,10 +101,15 @@ impl From<Reply> for InvalidDocument {
     }
 }
 
-/// Parses the bytes of a file, as any editor has saved them.
-pub(super) fn parse(bytes: &[u8]) -> Result<Document, InvalidDocument> {
+/// The text of a file, as any editor has saved it.
+pub(super) fn text(bytes: &[u8]) -> Result<String, InvalidDocument> {
     // Line ends matter in heredocs, such as the rules of a policy.
-    decode(file::parse_once(&encoding::decode(bytes)?.replace("\r\n", "\n"))?)
+    Ok(encoding::decode(bytes)?.replace("\r\n", "\n"))
+}
+
+#[cfg(any(test, feature = "malformed"))]
+pub(super) fn parse(bytes: &[u8]) -> Result<Document, InvalidDocument> {
+    decode(lictor_config::file::parse_once(&text(bytes)?)?)
 }
 
 pub(super) fn decode(fields: Map<String, Value>) -> Result<Document, InvalidDocument> {
@@ -113,6 +129,13 @@ pub(super) fn decode(fields: Map<String, Value>) -> Result<Document, InvalidDocu
             Object::entry(entry)
         }
         Some(Kind::Node) => Object::node(ExternalNode::decode(&object)?),
+        Some(Kind::Policy) if object.get(RULES_FILE).is_some() => {
+            if object.get("Rules").is_some() {
+                return Err(InvalidDocument::Missing("either Rules or a RulesFile, but not both"));
+            }
+            check_spellings(&object)?;
+            return Ok(Document::Policy { rules_file: object.string(RULES_FILE)?, fields });
+        }
         Some(kind @ Kind::Policy) => definition(kind, fields, policies::normalize)?,
         Some(kind @ Kind::Role) => definition(kind, fields, roles::normalize)?,
         Some(kind @ Kind::Query) => definition(kind, fields, prepared::normalize)?,
@@ -124,6 +147,12 @@ pub(super) fn decode(fields: Map<String, Value>) -> Result<Document, InvalidDocu
     Ok(Document::Object(object))
 }
 
+pub(super) fn policy_with_rules(mut fields: Map<String, Value>, rules: String) -> Result<Object, InvalidDocument> {
+    fields.retain(|name, _| !same(name, RULES_FILE) && !same(name, "Rules"));
+    fields.insert("Rules".to_owned(), rules.into());
+    definition(Kind::Policy, fields, policies::normalize)
+}
+
 /// A policy, a role or a query.
 fn definition(
     kind: Kind,
@@ -131,7 +160,10 @@ fn definition(
     normalize: fn(&Value) -> Result<Value, Reply>,
 ) -> Result<Object, InvalidDocument> {
     let given = json::Object::from(&fields);
-    if given.string("Name")?.is_empty() {
+    // The template without a name applies to all services.
+    let is_template =
+        given.object("Template")?.is_some_and(|template| template.string("Type").is_ok_and(|word| !word.is_empty()));
+    if given.string("Name")?.is_empty() && !(kind == Kind::Query && is_template) {
         return Err(InvalidDocument::Missing("a Name"));
     }
     for name in ["Token", "Session"] {

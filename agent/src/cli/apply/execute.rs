@@ -3,9 +3,10 @@
 //! Entries and keys use check-and-set. The other kinds lack it, so they are read again just before their write.
 
 use super::cluster::{Connection, Stored, definition_path};
-use super::node::NodeChange;
+use super::node_change::{NodeChange, Requests};
 use super::object::{Content, Kind, Object};
 use super::plan::{Plan, Step};
+use super::results::Results;
 use crate::cli::client::{Client, ClientError};
 use crate::cli::kv::batch::{self, BatchError, Operation, Verb, decoded_len};
 use crate::cli::progress::Progress;
@@ -96,7 +97,7 @@ pub(super) fn key_operations<'a>(steps: &'a [Step<'_>]) -> Vec<Operation<'a>> {
 pub(super) fn run(connection: &Connection, plan: &Plan<'_>) -> Outcome {
     let progress = Progress::counted("applying", plan.steps.len());
     let mut done = 0;
-    let failure = write_all(connection, &plan.steps, |count| {
+    let failure = write_all(connection, plan, |count| {
         done += count;
         progress.inc(count as u64);
     });
@@ -104,21 +105,31 @@ pub(super) fn run(connection: &Connection, plan: &Plan<'_>) -> Outcome {
     Outcome { done, failure: failure.err() }
 }
 
-fn write_all(connection: &Connection, steps: &[Step<'_>], mut count_done: impl FnMut(usize)) -> Result<(), Failure> {
-    let failure = |subject, cause: StepError, steps| Failure {
-        subject,
-        unknown: if cause.may_have_written() { steps } else { 0 },
-        cause,
-    };
-    for steps in steps.chunk_by(|first, second| first.subject().kind == second.subject().kind) {
-        for keys in batch::batches(&key_operations(steps)) {
-            batch::write(&connection.client, keys)
-                .map_err(|BatchError { subject, cause }| failure(subject, StepError::Write(cause), keys.len()))?;
-            count_done(keys.len());
-        }
-        for step in steps.iter().filter(|step| step.subject().kind != Kind::Key) {
-            write(connection, step).map_err(|cause| failure(step.subject().label(), cause, 1))?;
-            count_done(1);
+impl Failure {
+    /// `begun`: the steps after those done that are written in part. `steps`: those that the failed request belongs to.
+    fn new(subject: String, cause: StepError, begun: usize, steps: usize) -> Self {
+        Self { subject, unknown: begun + if cause.may_have_written() { steps } else { 0 }, cause }
+    }
+}
+
+fn write_all(connection: &Connection, plan: &Plan<'_>, mut count_done: impl FnMut(usize)) -> Result<(), Failure> {
+    for steps in plan.steps.chunk_by(|first, second| first.subject().kind == second.subject().kind) {
+        match steps[0].subject().kind {
+            Kind::Node => write_nodes(connection, steps, &plan.results, &mut count_done)?,
+            Kind::Key => {
+                for keys in batch::batches(&key_operations(steps)) {
+                    batch::write(&connection.client, keys).map_err(|BatchError { subject, cause }| {
+                        Failure::new(subject, StepError::Write(cause), 0, keys.len())
+                    })?;
+                    count_done(keys.len());
+                }
+            }
+            _ => {
+                for step in steps {
+                    write(connection, step).map_err(|cause| Failure::new(step.subject().label(), cause, 0, 1))?;
+                    count_done(1);
+                }
+            }
         }
     }
     Ok(())
@@ -131,8 +142,7 @@ fn write(connection: &Connection, step: &Step<'_>) -> Result<(), StepError> {
     let is_deletion = step.new_object().is_none();
 
     match content {
-        Content::Key(_) => Ok(()),
-        Content::Node(_) => write_node(connection, name, step.node_change()),
+        Content::Key(_) | Content::Node(_) => Ok(()),
         Content::Entry(entry) => {
             let request = match is_deletion {
                 true => Request::delete(&format!("/v1/config/{}/", kind.as_str())).name(name),
@@ -170,23 +180,55 @@ fn check_unchanged(connection: &Connection, old: &Stored) -> Result<(), StepErro
     if row["ModifyIndex"] == old.modify_index { Ok(()) } else { Err(StepError::Conflict) }
 }
 
-fn write_node(connection: &Connection, name: &str, planned: NodeChange<'_>) -> Result<(), StepError> {
-    let current = connection.node(name).map_err(StepError::Read)?;
+/// Writes the additions of all nodes before their withdrawals, since an instance may move from one to another.
+fn write_nodes(
+    connection: &Connection,
+    steps: &[Step<'_>],
+    results: &Results<'_>,
+    count_done: &mut impl FnMut(usize),
+) -> Result<(), Failure> {
+    let mut begun = Vec::new();
+    for step in steps {
+        let failure = |cause| Failure::new(step.subject().label(), cause, begun.len(), 1);
+        let withdrawals = add_to_node(connection, step, results).map_err(failure)?;
+        // A deletion follows all additions anyway.
+        if begun.is_empty() && (withdrawals.is_empty() || step.new_object().is_none()) {
+            send_all(connection, withdrawals).map_err(failure)?;
+            count_done(1);
+        } else {
+            begun.push((step, withdrawals));
+        }
+    }
+
+    for (left, (step, withdrawals)) in (1..=begun.len()).rev().zip(begun) {
+        send_all(connection, withdrawals).map_err(|cause| Failure::new(step.subject().label(), cause, left, 0))?;
+        count_done(1);
+    }
+    Ok(())
+}
+
+/// Returns the withdrawals that complete the step.
+fn add_to_node(connection: &Connection, step: &Step<'_>, results: &Results<'_>) -> Result<Vec<Request>, StepError> {
+    let planned = step.node_change();
+    let current = connection.node(&step.subject().name).map_err(StepError::Read)?;
     let is_deleting_hidden = planned.new.is_none() && current.as_ref().is_some_and(|(_, has_hidden)| *has_hidden);
     // Its checks have the latest results.
     let old = current.as_ref().map(|(node, _)| node);
     let is_unchanged =
-        old.map(|node| (node.document(), node.is_external())) == planned.old.map(|node| (node.document(), true));
+        old.map(|node| (node.document(), node.is_of_agent())) == planned.old.map(|node| (node.document(), false));
     if is_deleting_hidden || !is_unchanged {
         return Err(StepError::Conflict);
     }
 
-    for (position, request) in (NodeChange { old, ..planned }).requests().into_iter().enumerate() {
-        connection.client.send_ok(request).map_err(if position == 0 {
-            StepError::Write
-        } else {
-            StepError::Partial
-        })?;
+    let Requests { additions, withdrawals } = NodeChange { old, ..planned }.requests(results);
+    send_all(connection, additions)?;
+    Ok(withdrawals)
+}
+
+fn send_all(connection: &Connection, requests: Vec<Request>) -> Result<(), StepError> {
+    for (position, request) in requests.into_iter().enumerate() {
+        let error = if position == 0 { StepError::Write } else { StepError::Partial };
+        connection.client.send_ok(request).map_err(error)?;
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use super::cluster::{self, Cluster, Connection, Protection};
 use super::document::{KEYS, SCOPE};
-use super::files::{Declaration, FILE_MIB_MAX};
+use super::files::{Declaration, TOTAL_MIB_MAX};
 use super::object::Kind;
 use super::report::{counted, exemptions, hidden, short_hash};
 use super::scope::Scope;
@@ -200,7 +200,7 @@ fn write_all(directory: &Path, documents: &[(PathBuf, Value)]) -> Result<(), Exp
 
 fn write(path: &Path, document: &Value) -> Result<(), ExportError> {
     let text = format!("{document:#}\n");
-    if text.len() as u64 > FILE_MIB_MAX << 20 || check_size(text.as_bytes()).is_err() {
+    if text.len() as u64 > TOTAL_MIB_MAX << 20 || check_size(text.as_bytes()).is_err() {
         return Err(ExportError::TooLarge(path.to_owned()));
     }
     let parent = path.parent().map_or(Ok(()), fs::create_dir_all);

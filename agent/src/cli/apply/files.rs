@@ -1,28 +1,32 @@
 //! Finds and reads the documents below some paths, and checks that they fit together.
 
 use super::document::{self, Document, InvalidDocument};
+use super::formats::{self, OtherFormat};
 use super::object::{Id, Object};
 use super::scope::{Scope, ScopeError};
+use super::walk::{self, IGNORE_FILE, Purpose, WalkError, is_hidden};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use ignore::DirEntry;
 use lictor_api::http::id_limit::{self, LongId};
 use lictor_base::cause::cause;
 use lictor_base::{escape, input};
 use lictor_config::Format;
+use lictor_config::file::parse_once;
+use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::OsStr;
 use std::fs::File;
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fmt, io};
-use walkdir::{DirEntry, WalkDir};
 
-/// Maximum size of one file, and of all together, in MiB.
-pub(super) const FILE_MIB_MAX: u64 = 64;
-const TOTAL_MIB_MAX: usize = 512;
-/// Maximum number of files and directories below one path.
-const ENTRIES_MAX: usize = 200_000;
-const DEPTH_MAX: usize = 32;
+/// Maximum size of all files together, in MiB. With the next two limits, a run takes less than 512 MiB of memory.
+pub(super) const TOTAL_MIB_MAX: u64 = 32;
+/// Maximum number of objects, each key being one.
+const OBJECTS_MAX: usize = 100_000;
+/// Maximum number of values in all documents, each block and list being one too.
+const VALUES_MAX: usize = 500_000;
 /// Maximum number of errors in a message.
 const LISTED_MAX: usize = 20;
 
@@ -47,6 +51,10 @@ enum Problem {
     #[error(transparent)]
     Document(#[from] InvalidDocument),
     #[error(transparent)]
+    Format(#[from] OtherFormat),
+    #[error(transparent)]
+    Walk(#[from] WalkError),
+    #[error(transparent)]
     Scope(#[from] ScopeError),
     #[error(transparent)]
     LongKey(#[from] LongId),
@@ -62,29 +70,35 @@ enum Problem {
     EmptyDirectory(String),
     #[error("it lies in a Directory, whose files are values; move the values into a directory of their own")]
     InDirectory,
-    #[error("its Directory {0:?} is hidden, or lies outside the paths that are applied; move it below the document")]
-    OuterDirectory(String),
-    #[error("its Directory: {0}")]
-    Directory(Box<FileError>),
+    #[error("its {0} {1:?} is hidden, or lies outside the paths that are applied; move it below the document")]
+    Outside(&'static str, String),
+    #[error("its {0}: {1}")]
+    Within(&'static str, Box<FileError>),
     #[error("it is no regular file")]
     NotRegular,
     #[error("it is a symbolic link, which could publish any file; put the file itself there")]
     Link,
-    #[error("it is a broken link, and may have led to documents; repair or remove it")]
-    BrokenLink,
     #[error("its name is not UTF-8; rename it")]
     NotUtf8,
-    #[error("it lies more than {DEPTH_MAX} directories deep, or in a loop of links")]
-    TooDeep,
-    #[error("it has more than {ENTRIES_MAX} files; apply its directories separately")]
-    TooMany,
-    #[error("the files have more than {TOTAL_MIB_MAX} MiB together; apply their directories separately")]
+    #[error(
+        "with it, the files have more than {TOTAL_MIB_MAX} MiB, {OBJECTS_MAX} objects and keys, or {VALUES_MAX} values; \
+         apply their directories separately"
+    )]
     TooLarge,
 }
 
 impl Problem {
     fn at(self, path: &Path) -> FileError {
         FileError { path: path.to_owned(), problem: self }
+    }
+
+    /// Whether the file may be another program's, instead of a document with a mistake.
+    fn may_be_foreign(&self) -> bool {
+        use InvalidDocument::{BareWord, NoKind, Syntax, Unknown};
+        matches!(
+            self,
+            Self::Format(_) | Self::Document(NoKind | Syntax(_) | BareWord { .. } | Unknown { what: "Kind", .. })
+        )
     }
 }
 
@@ -105,6 +119,9 @@ impl fmt::Display for FileErrors {
         if self.0.len() > LISTED_MAX {
             writeln!(f, "and {} more", self.0.len() - LISTED_MAX)?;
         }
+        if self.0.iter().any(|error| error.problem.may_be_foreign()) {
+            writeln!(f, "To skip a file, name it in {IGNORE_FILE}.")?;
+        }
         f.write_str("Nothing was written.")
     }
 }
@@ -122,6 +139,9 @@ pub(super) fn read(paths: &[PathBuf]) -> Result<Declaration, FileErrors> {
     for (file, document) in reader.documents(paths)? {
         let file = Arc::from(file);
         errors.extend(document.and_then(|document| reader.add(&file, document)).err().map(|problem| problem.at(&file)));
+        if reader.is_full() {
+            break;
+        }
     }
     if !errors.is_empty() {
         return Err(FileErrors(errors));
@@ -145,12 +165,14 @@ struct Reader {
     declaration: Declaration,
     /// The directories that are applied.
     roots: Vec<PathBuf>,
-    /// Bytes read so far.
-    size: usize,
+    /// The bytes of the files so far, and of the prefixes in the names of keys.
+    size: u64,
+    /// The values in the documents so far.
+    values: usize,
 }
 
 impl Reader {
-    /// Parses the files that no `Directory` contains.
+    /// Parses the files that are neither in a `Directory` nor a `RulesFile`.
     fn documents(&mut self, paths: &[PathBuf]) -> Result<Vec<ParsedFile>, FileError> {
         let mut files = BTreeMap::new();
         for path in paths {
@@ -161,22 +183,34 @@ impl Reader {
             }
         }
 
-        let mut directories = BTreeSet::new();
+        let mut contents = BTreeSet::new();
         let mut documents = Vec::new();
         for ((_, real), file) in files {
-            if real.ancestors().any(|parent| directories.contains(parent)) {
+            if real.ancestors().any(|parent| contents.contains(parent)) {
                 continue;
             }
-            let document = self.load(&file).and_then(|bytes| Ok(document::parse(&bytes)?));
-            if let Ok(Document::Keys { directory: Some(directory), .. }) = &document {
-                directories.insert(real_path(&beside(&file, directory)));
+            let is_document = Format::of(&file).is_some() || paths.contains(&file);
+            let Some(document) = (if is_document { Some(self.parse(&file)) } else { other_format(&file).map(Err) })
+            else {
+                continue;
+            };
+            match &document {
+                Ok(Document::Keys { directory: Some(path), .. } | Document::Policy { rules_file: path, .. }) => {
+                    let path = real_path(&beside(&file, path));
+                    // A `RulesFile` that names a directory is an error, and must not hide the documents there.
+                    contents.extend((path.is_dir() == matches!(document, Ok(Document::Keys { .. }))).then_some(path));
+                }
+                Err(Problem::TooLarge) => return Err(Problem::TooLarge.at(&file)),
+                _ => {}
             }
             documents.push((real, file, document));
         }
 
         let mut remaining = Vec::new();
         for (real, file, document) in documents {
-            if !real.ancestors().any(|parent| directories.contains(parent)) {
+            // A document that another names as its `RulesFile` stays one.
+            let is_in_directory = real.ancestors().skip(1).any(|parent| contents.contains(parent));
+            if !is_in_directory && !(document.is_err() && contents.contains(&real)) {
                 remaining.push((file, document));
             } else if matches!(document, Ok(Document::Keys { directory: Some(_), .. })) {
                 return Err(Problem::InDirectory.at(&file));
@@ -185,26 +219,52 @@ impl Reader {
         Ok(remaining)
     }
 
+    fn parse(&mut self, file: &Path) -> Result<Document, Problem> {
+        let text = document::text(&self.load(file)?)?;
+        let parsed = parse_once(&text).map_err(InvalidDocument::from);
+        self.values += parsed.iter().flat_map(|fields| fields.values()).map(count_values).sum::<usize>();
+        self.check_limits()?;
+
+        parsed.and_then(document::decode).map_err(Problem::from).map_err(|problem| {
+            let format = if problem.may_be_foreign() { formats::of_refused_file(file, &text) } else { None };
+            format.map_or(problem, Problem::Format)
+        })
+    }
+
     fn load(&mut self, file: &Path) -> Result<Vec<u8>, Problem> {
-        if self.size <= TOTAL_MIB_MAX << 20 {
-            let bytes = input::read(File::open(file)?, FILE_MIB_MAX)?;
-            self.size += bytes.len();
-            return Ok(bytes);
-        }
-        Err(Problem::TooLarge)
+        let file = File::open(file)?;
+        self.size += file.metadata()?.len();
+        self.check_limits()?;
+        Ok(input::read(file, TOTAL_MIB_MAX)?)
+    }
+
+    fn is_full(&self) -> bool {
+        self.size > TOTAL_MIB_MAX << 20 || self.values > VALUES_MAX || self.declaration.objects.len() > OBJECTS_MAX
+    }
+
+    fn check_limits(&self) -> Result<(), Problem> {
+        if self.is_full() { Err(Problem::TooLarge) } else { Ok(()) }
     }
 
     fn add(&mut self, file: &Arc<Path>, document: Document) -> Result<(), Problem> {
         match document {
             Document::Object(object) => self.declare(file, object),
+            Document::Policy { fields, rules_file } => {
+                let path = self.confined("RulesFile", file, &rules_file)?;
+                let rules =
+                    self.rules(&path).map_err(|problem| Problem::Within("RulesFile", problem.at(&path).into()))?;
+                self.declare(file, document::policy_with_rules(fields, rules)?)
+            }
             Document::Scope(patterns) => {
                 Ok(patterns.iter().try_for_each(|pattern| self.declaration.scope.add_pattern(pattern))?)
             }
             Document::Keys { prefix, mut values, directory } => {
                 let prefix = self.declaration.scope.add_prefix(&prefix)?;
                 if let Some(directory) = directory {
-                    values.extend(self.directory(&beside(file, &directory), directory)?);
+                    values.extend(self.directory(file, directory)?);
                 }
+                self.size += (prefix.len() * values.len()) as u64;
+                self.check_limits()?;
                 values.into_iter().try_for_each(|(rest, value)| self.declare(file, key(prefix, &rest, value)?))
             }
         }
@@ -212,29 +272,47 @@ impl Reader {
 
     fn declare(&mut self, file: &Arc<Path>, object: Object) -> Result<(), Problem> {
         let earlier = self.declaration.objects.insert(object.id(), Declared { object, file: Arc::clone(file) });
-        earlier.map_or(Ok(()), |earlier| Err(Problem::Duplicate(earlier.object.label(), earlier.file)))
+        earlier.map_or(self.check_limits(), |earlier| Err(Problem::Duplicate(earlier.object.label(), earlier.file)))
     }
 
-    /// The values in a `Directory`. A document must not publish other files of the machine that applies it.
-    fn directory(&mut self, path: &Path, written: String) -> Result<Vec<(String, String)>, Problem> {
-        let real = real_path(path);
+    /// The path in a field of a document. A document must not publish other files of the machine that applies it.
+    fn confined(&self, field: &'static str, file: &Path, written: &str) -> Result<PathBuf, Problem> {
+        let path = beside(file, written);
+        let real = real_path(&path);
         let is_below = |root: &PathBuf| real.strip_prefix(root).is_ok_and(|rest| !rest.iter().any(is_hidden));
         if path.exists() && !self.roots.iter().any(is_below) {
-            return Err(Problem::OuterDirectory(written));
+            return Err(Problem::Outside(field, written.to_owned()));
         }
-        let values = self.values(path).map_err(|error| Problem::Directory(Box::new(error)))?;
+        Ok(path)
+    }
+
+    fn rules(&mut self, path: &Path) -> Result<String, Problem> {
+        if !path.metadata()?.is_file() {
+            return Err(Problem::NotRegular);
+        }
+        Ok(document::text(&self.load(path)?)?)
+    }
+
+    /// The values in the `Directory` of a document.
+    fn directory(&mut self, file: &Path, written: String) -> Result<Vec<(String, String)>, Problem> {
+        let path = self.confined("Directory", file, &written)?;
+        let values = self.values(&path).map_err(|error| Problem::Within("Directory", error.into()))?;
         if values.is_empty() { Err(Problem::EmptyDirectory(written)) } else { Ok(values) }
     }
 
     /// The files of a `Directory`: each relative path, and its content in base64.
     fn values(&mut self, directory: &Path) -> Result<Vec<(String, String)>, FileError> {
+        if directory.is_symlink() {
+            return Err(Problem::Link.at(directory));
+        }
+
         let mut values = Vec::new();
-        for entry in walk(WalkDir::new(directory).follow_root_links(false), directory)? {
+        for entry in list(directory, Purpose::Values)? {
             let mut value = || {
                 if entry.path_is_symlink() {
                     return Err(Problem::Link);
                 }
-                if entry.depth() == 0 || !entry.file_type().is_file() {
+                if entry.depth() == 0 || !entry.path().is_file() {
                     return Err(if entry.depth() == 0 {
                         io::Error::from(io::ErrorKind::NotADirectory).into()
                     } else {
@@ -257,49 +335,43 @@ fn key(prefix: &str, rest: &str, value: String) -> Result<Object, Problem> {
     if name.is_empty() { Err(Problem::UnnamedKey) } else { Ok(Object::key(name, value)) }
 }
 
-/// The file that a path names, or the `.hcl` and `.json` files below it.
+fn count_values(value: &Value) -> usize {
+    1 + match value {
+        Value::Array(items) => items.iter().map(count_values).sum(),
+        Value::Object(fields) => fields.values().map(count_values).sum(),
+        _ => 0,
+    }
+}
+
+/// The file that a path names, or else the `.hcl` and `.json` files below it, and those that may hold configuration too.
 fn document_files(path: &Path) -> Result<Vec<PathBuf>, FileError> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
-    // Pruning would delete the objects of a linked document that is skipped.
-    let entries = walk(WalkDir::new(path).follow_links(true), path)?;
-    let documents = entries.into_iter().filter(|entry| Format::of(entry.path()).is_some());
-    let regular = |entry: DirEntry| match entry.file_type().is_file() {
-        true => Ok(entry.into_path()),
-        false => Err(Problem::NotRegular.at(entry.path())),
-    };
-    documents.map(regular).collect()
-}
 
-/// All but the directories and what has a hidden name.
-fn walk(walker: WalkDir, root: &Path) -> Result<Vec<DirEntry>, FileError> {
-    let is_skipped = |path: &Path| path != root && path.file_name().is_some_and(is_hidden);
     let mut files = Vec::new();
-    for (count, entry) in walker.into_iter().filter_entry(|entry| !is_skipped(entry.path())).enumerate() {
-        match entry {
-            _ if count > ENTRIES_MAX => return Err(Problem::TooMany.at(root)),
-            Ok(entry) if entry.depth() > DEPTH_MAX + 1 => return Err(Problem::TooDeep.at(entry.path())),
-            Ok(entry) if entry.file_type().is_dir() => {}
-            Ok(entry) => files.push(entry),
-            // Editors lock a file with a broken link.
-            Err(error) if error.path().is_some_and(is_skipped) => {}
-            Err(error) => {
-                let path = error.path().unwrap_or(root).to_owned();
-                let problem = match error.into_io_error() {
-                    None => Problem::TooDeep,
-                    Some(_) if path.is_symlink() && !path.exists() => Problem::BrokenLink,
-                    Some(error) => Problem::Read(error),
-                };
-                return Err(problem.at(&path));
-            }
+    for entry in list(path, Purpose::Documents)? {
+        let is_document = Format::of(entry.path()).is_some();
+        if is_document && !entry.path().is_file() {
+            return Err(Problem::NotRegular.at(entry.path()));
+        }
+        if is_document || (entry.path().is_file() && formats::is_candidate(entry.path())) {
+            files.push(entry.into_path());
         }
     }
     Ok(files)
 }
 
-fn is_hidden(name: &OsStr) -> bool {
-    name.as_encoded_bytes().starts_with(b".")
+fn list(root: &Path, purpose: Purpose) -> Result<Vec<DirEntry>, FileError> {
+    walk::files(root, purpose).map_err(|(path, error)| Problem::from(error).at(&path))
+}
+
+/// The problem of a file that is no document by its name, but looks like Consul's configuration. One that cannot be read
+/// may be a private key or a program, and is none.
+fn other_format(file: &Path) -> Option<Problem> {
+    let mut bytes = Vec::new();
+    File::open(file).ok()?.take(TOTAL_MIB_MAX << 20).read_to_end(&mut bytes).ok()?;
+    formats::of_other_file(file, &document::text(&bytes).ok()?).map(Problem::Format)
 }
 
 /// A path that is relative to a document. It has no final slash, which would follow a link.

@@ -1,28 +1,36 @@
 //! `apply` makes the cluster match a directory, and `export` writes such a directory. Both are clients of the HTTP API,
 //! and keep no state: an interrupted run is completed by the next one.
 //!
-//! `files` finds the documents and `document` decodes each, with the servers' own validation. `cluster` reads the objects
-//! that they declare or that their `scope` owns. Both sides become values of `object`, and of `node` for external nodes.
+//! `files` finds the documents through `walk`, and `formats` recognizes the configuration that is none. `document` decodes
+//! each with the servers' own validation, and `definitions` with the agent's. `cluster` reads the objects that they declare or
+//! that their `scope` owns. Both sides become values of `object`, and of `node` for external nodes.
 //!
-//! `plan` compares the two, and `order` sorts the steps; neither does I/O. `permissions` asks the agent whether the token
-//! may take all steps. `report` and `difference` show them, and `execute` writes them.
+//! `plan` compares the two, and `order` sorts the steps, with the constraints of `intentions`. `permissions` asks the agent
+//! whether the token may take all steps. `report` and `difference` show them, and `execute` writes them. For a node,
+//! `node_change` has the requests, and `results` what its checks keep.
 
 mod cluster;
+mod definitions;
 mod difference;
 mod document;
 mod execute;
 pub(super) mod export;
 mod files;
+mod formats;
+mod intentions;
 mod node;
+mod node_change;
 mod object;
 mod order;
 mod permissions;
 mod plan;
 mod report;
+mod results;
 mod scope;
 #[cfg(test)]
 mod tests;
 pub(super) mod users;
+mod walk;
 
 #[cfg(feature = "malformed")]
 pub(crate) use document::malformed;
@@ -86,7 +94,8 @@ fn apply(matches: &ArgMatches, environment: &Environment, format: Format) -> Res
     if missing.has_reads || !(is_preview || missing.is_empty()) {
         return Err(CommandError::Refused(format!("Nothing was written, because {missing}")));
     }
-    order::sort(&mut plan, &declaration, &cluster).map_err(CommandError::refused)?;
+    let allows_by_default = intentions::allows_by_default(&connection.client, &plan.steps);
+    order::sort(&mut plan, &declaration, &cluster, allows_by_default).map_err(CommandError::refused)?;
     execute::check_sizes(&connection.client, &plan).map_err(CommandError::refused)?;
 
     let mut report = Report::new(&plan, &cluster, &declaration.scope, is_on(matches, "values"));

@@ -1,6 +1,8 @@
 //! The objects that documents declare and that the cluster stores, in one form, so that they can be compared.
 
 use super::node::ExternalNode;
+use crate::cli::acl::policy::ignored_rules;
+use lictor_api::http::mesh::support;
 use lictor_base::escape;
 use lictor_catalog::mesh::{self, ConfigEntry};
 use lictor_catalog::model::folded;
@@ -130,6 +132,16 @@ impl Object {
 
     pub(super) const fn as_entry(&self) -> Option<&Arc<ConfigEntry>> {
         if let Content::Entry(entry) = &self.content { Some(entry) } else { None }
+    }
+
+    /// What the command that writes only this object warns of.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        match &self.content {
+            Content::Entry(entry) => support::warnings(entry),
+            Content::Node(node) => node.warnings.clone(),
+            Content::Definition(fields) => ignored_rules(fields["Rules"].as_str().unwrap_or_default()),
+            Content::Key(_) => Vec::new(),
+        }
     }
 
     /// The value of a key, in base64.

@@ -2,6 +2,7 @@
 
 use super::cluster::Cluster;
 use super::files::Declaration;
+use super::intentions::{IntentionOrder, UnsafeOrder};
 use super::object::Kind;
 use super::plan::{Plan, Step, find_policy};
 use lictor_catalog::mesh::{self, ConfigEntries, Invalid, WILDCARD};
@@ -31,7 +32,7 @@ const ENTRY_ORDER: [mesh::Kind; 10] = {
 /// Maximum number of reasons in an error.
 const LISTED_MAX: usize = 20;
 
-/// Why the servers would refuse a step, whatever the order.
+/// Why the steps can be taken in no order.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum OrderError {
     #[error("{}: the policy {policy:?} is neither declared nor stored. Nothing was written.", file.display())]
@@ -42,9 +43,17 @@ pub(super) enum OrderError {
         if *is_filtered { "\nThe token may not read all entries, and needs to read those that these refer to." } else { "" }
     )]
     Entries { reasons: String, is_filtered: bool },
+    #[error(transparent)]
+    Intentions(#[from] UnsafeOrder),
 }
 
-pub(super) fn sort(plan: &mut Plan<'_>, declaration: &Declaration, cluster: &Cluster) -> Result<(), OrderError> {
+/// `allows_by_default`: what applies to a caller that no intention matches, if that is known.
+pub(super) fn sort(
+    plan: &mut Plan<'_>,
+    declaration: &Declaration,
+    cluster: &Cluster,
+    allows_by_default: Option<bool>,
+) -> Result<(), OrderError> {
     for declared in declaration.objects.values() {
         if let Some(name) =
             declared.object.linked_policies().find(|name| find_policy(name, declaration, cluster).is_none())
@@ -53,6 +62,7 @@ pub(super) fn sort(plan: &mut Plan<'_>, declaration: &Declaration, cluster: &Clu
         }
     }
 
+    let intentions = IntentionOrder::new(&plan.steps, allows_by_default)?;
     plan.steps.sort_by_key(rank);
     // Keys are deleted together with the writes of keys, so that watchers see one change.
     let (mut writes, mut deletions): (Vec<_>, Vec<_>) = mem::take(&mut plan.steps)
@@ -62,7 +72,7 @@ pub(super) fn sort(plan: &mut Plan<'_>, declaration: &Declaration, cluster: &Clu
 
     let is_entry = |step: &mut Step<'_>| matches!(step.subject().kind, Kind::Entry(_));
     let entries = [writes.extract_if(.., is_entry).collect(), deletions.extract_if(.., is_entry).collect()];
-    writes.extend(sort_entries(entries, declaration, cluster)?);
+    writes.extend(sort_entries(entries, intentions, declaration, cluster)?);
     writes.extend(deletions);
     plan.steps = writes;
     Ok(())
@@ -80,6 +90,7 @@ fn rank(step: &Step<'_>) -> (Kind, usize, bool, bool) {
 /// Takes the writes that a copy of the table accepts. Only when there are none, it takes the deletions that it accepts.
 fn sort_entries<'a>(
     mut pending: [Vec<Step<'a>>; 2],
+    mut intentions: IntentionOrder,
     declaration: &Declaration,
     cluster: &Cluster,
 ) -> Result<Vec<Step<'a>>, OrderError> {
@@ -90,9 +101,16 @@ fn sort_entries<'a>(
     let mut table: ConfigEntries =
         cluster.objects.values().filter_map(|stored| stored.object.as_entry().cloned()).collect();
 
+    let mut take = |step: &mut Step<'_>| {
+        let is_taken = intentions.is_due(step) && changed(&table, step).map(|after| table = after).is_ok();
+        if is_taken {
+            intentions.record(step);
+        }
+        is_taken
+    };
     while pending.iter_mut().any(|steps| {
         let count = sorted.len();
-        sorted.extend(steps.extract_if(.., |step| changed(&table, step).map(|after| table = after).is_ok()));
+        sorted.extend(steps.extract_if(.., &mut take));
         sorted.len() > count
     }) {}
 

@@ -2,10 +2,13 @@
 
 use super::cluster::{Cluster, Protection, Stored};
 use super::files::{Declaration, Declared};
-use super::node::NodeChange;
+use super::node::ExternalNode;
+use super::node_change::NodeChange;
 use super::object::{Content, Id, Kind, Object};
+use super::results::Results;
 use super::users::{User, may_expand_to};
 use crate::cli::services::configure::SETTINGS;
+use lictor_catalog::Service;
 use lictor_catalog::mesh::ConfigEntry;
 use lictor_catalog::query::HIDDEN;
 use serde_json::json;
@@ -24,6 +27,8 @@ pub(super) struct Plan<'a> {
     pub(super) remarks: Vec<(&'a Object, String)>,
     /// The owned objects that pruning skips.
     pub(super) exempt: Vec<(&'a Object, Protection)>,
+    /// The checks of the nodes that the files declare or own.
+    pub(super) results: Results<'a>,
 }
 
 /// The change of one object.
@@ -72,6 +77,11 @@ pub(super) enum PlanError {
     Protected { file: Arc<Path>, label: String, reason: Protection },
     #[error("{}: it would replace {label}, which is outside the scope. Nothing was written.", file.display())]
     Unowned { file: Arc<Path>, label: String },
+    #[error(
+        "{}: the check {check:?} belongs to a service that is not in the files, and that would stay without it. Use -prune, or \
+         give the check another ID. Nothing was written.", file.display()
+    )]
+    TakenCheck { file: Arc<Path>, check: String },
     #[error("{label} cannot be deleted, because {user} uses it. Declare it, or remove that use. Nothing was written.")]
     InUse { label: String, user: String },
 }
@@ -79,37 +89,37 @@ pub(super) enum PlanError {
 impl<'a> Plan<'a> {
     /// The steps are not in order yet.
     pub(super) fn new(declaration: &'a Declaration, cluster: &'a Cluster, prunes: bool) -> Result<Self, PlanError> {
-        let mut plan = Self::default();
-        for (id, Declared { object, file }) in &declaration.objects {
-            let new = with_spelled_links(object, declaration, cluster);
-            let Some(old) = cluster.objects.get(id) else {
-                plan.steps.push(Step::Create(new));
-                continue;
-            };
+        let is_own = |(id, old): &(&Id, &Stored)| {
+            declaration.objects.contains_key(id) || declaration.scope.owns(old.object.kind, &old.object.name)
+        };
+        let nodes = Vec::from_iter(cluster.objects.iter().filter(is_own).filter_map(|(_, old)| old.object.as_node()));
+        let instances = instances_by_address(&nodes);
+        let mut plan = Self { results: Results::of(nodes), ..Self::default() };
 
+        for (id, declared) in &declaration.objects {
+            let Declared { object, file } = declared;
+            let old = cluster.objects.get(id);
             // Names are unique regardless of case, but patterns distinguish it.
-            if declaration.scope.has_patterns() && !declaration.scope.owns(object.kind, &old.object.name) {
+            if let Some(old) = old
+                && declaration.scope.has_patterns()
+                && !declaration.scope.owns(object.kind, &old.object.name)
+            {
                 return Err(PlanError::Unowned { file: Arc::clone(file), label: old.object.label() });
             }
 
             let mut remarks = Vec::new();
-            let new = with_omitted(object, &old.object, prunes, &mut remarks).map_or(new, Cow::Owned);
-            plan.remarks.extend(remarks.into_iter().map(|remark| (object, remark)));
-
-            let is_unchanged = new.equals(&old.object);
-            match old.protection {
-                Some(Protection::Locked) if is_unchanged => plan.unchanged += 1,
-                Some(
-                    reason @ (Protection::Locked
-                    | Protection::BuiltIn
-                    | Protection::NotExternal
-                    | Protection::PrivateQuery),
-                ) => {
-                    return Err(PlanError::Protected { file: Arc::clone(file), label: object.label(), reason });
+            let stored = old.map(|old| &old.object);
+            let new = match object.as_node() {
+                Some(node) => {
+                    let stored = stored.and_then(Object::as_node);
+                    Cow::Owned(Object::node(applied_node(node, file, stored, &instances, prunes, &mut remarks)?))
                 }
-                _ if is_unchanged => plan.unchanged += 1,
-                _ => plan.steps.push(Step::Update(old, new)),
-            }
+                None => stored
+                    .and_then(|stored| with_omitted(object, stored, prunes, &mut remarks))
+                    .map_or_else(|| with_spelled_links(object, declaration, cluster), Cow::Owned),
+            };
+            plan.remarks.extend(remarks.into_iter().map(|remark| (object, remark)));
+            plan.add_write(declared, old, new)?;
         }
 
         let mut surplus = BTreeMap::new();
@@ -125,6 +135,32 @@ impl<'a> Plan<'a> {
         plan.spare_used_acls(&mut surplus, declaration, cluster)?;
         plan.steps.extend(surplus.into_values().map(Step::Delete));
         Ok(plan)
+    }
+
+    fn add_write(
+        &mut self,
+        declared: &Declared,
+        old: Option<&'a Stored>,
+        new: Cow<'a, Object>,
+    ) -> Result<(), PlanError> {
+        let Some(old) = old else {
+            self.steps.push(Step::Create(new));
+            return Ok(());
+        };
+
+        let is_unchanged = new.equals(&old.object);
+        match old.protection {
+            Some(Protection::Locked) if is_unchanged => self.unchanged += 1,
+            Some(
+                reason @ (Protection::Locked | Protection::BuiltIn | Protection::OfAgent | Protection::PrivateQuery),
+            ) => {
+                let Declared { object, file } = declared;
+                return Err(PlanError::Protected { file: Arc::clone(file), label: object.label(), reason });
+            }
+            _ if is_unchanged => self.unchanged += 1,
+            _ => self.steps.push(Step::Update(old, new)),
+        }
+        Ok(())
     }
 
     /// A policy or a role that is in use is an error.
@@ -166,6 +202,32 @@ impl<'a> Plan<'a> {
     }
 }
 
+/// Instances by their service, address and port, which stay when they or their nodes are renamed.
+type Instances<'a> = BTreeMap<(&'a str, (&'a str, u16)), &'a Service>;
+
+fn instances_by_address<'a>(nodes: &[&'a ExternalNode]) -> Instances<'a> {
+    let instances =
+        nodes.iter().flat_map(|node| node.services.iter().map(move |(id, service)| (node.address_of(id), service)));
+    instances.map(|(address, service)| ((service.name.as_str(), address), service)).collect()
+}
+
+/// What a node becomes by its declaration.
+fn applied_node(
+    declared: &ExternalNode,
+    file: &Arc<Path>,
+    stored: Option<&ExternalNode>,
+    instances: &Instances<'_>,
+    prunes: bool,
+    remarks: &mut Vec<String>,
+) -> Result<ExternalNode, PlanError> {
+    let mut new = stored.map_or_else(|| declared.clone(), |stored| declared.applied_to(stored, prunes, remarks));
+    if let Some(check) = stored.and_then(|stored| new.check_taken_from(stored, declared)) {
+        return Err(PlanError::TakenCheck { file: Arc::clone(file), check: check.id.to_string() });
+    }
+    new.keep_overridden_tags(stored, |service, address| instances.get(&(service, address)).copied(), remarks);
+    Ok(new)
+}
+
 /// A role whose links are spelled as the policies are, which is how the servers show them. Any other object as it is.
 fn with_spelled_links<'a>(object: &'a Object, declaration: &Declaration, cluster: &Cluster) -> Cow<'a, Object> {
     let Content::Definition(fields) = &object.content else { return Cow::Borrowed(object) };
@@ -185,10 +247,6 @@ pub(super) fn find_policy<'a>(name: &str, declaration: &'a Declaration, cluster:
 
 /// A declared object with those parts of the stored one that it does not replace; `None` if it has no such parts.
 fn with_omitted(declared: &Object, stored: &Object, prunes: bool, remarks: &mut Vec<String>) -> Option<Object> {
-    if let Some((declared, stored)) = declared.as_node().zip(stored.as_node()) {
-        return Some(Object::node(declared.applied_to(stored, prunes, remarks)));
-    }
-
     if let ConfigEntry::InlineCertificate(certificate) = &**stored.as_entry()?
         && certificate.private_key == HIDDEN
         && declared.public_document() == stored.public_document()

@@ -3,14 +3,15 @@
 use super::cluster::{Cluster, Protection};
 use super::difference;
 use super::execute::{Outcome, key_operations};
+use super::node::UNADOPTED;
 use super::object::{Kind, Object};
 use super::plan::{Plan, Step};
 use super::scope::Scope;
 use crate::cli::format::{self, Format};
 use crate::cli::kv::batch::{BATCH_BYTES, BATCH_KEYS, batches, decoded_len};
 use crate::cli::verb::Output;
-use lictor_api::http::mesh::support;
 use lictor_base::escape;
+use lictor_catalog::mesh;
 use lictor_config::encoding::base64;
 use ring::digest::{Context, SHA256};
 use serde::Serialize;
@@ -23,6 +24,10 @@ const DIGEST_SIZE: usize = 6;
 const NAME_WIDTH_MAX: usize = 60;
 /// Maximum number of names in a note.
 const NAMED_MAX: usize = 10;
+
+const SECRET_REMEDY: &str = "to remove an object that may hold a secret, use `lictor config delete` for an entry. For a node, \
+                             apply its file without its checks, and then prune it";
+const ADOPTION: &str = "is adopted, and gets the metadata external-node=true";
 
 /// A plan as it is shown.
 #[derive(Serialize)]
@@ -102,11 +107,14 @@ impl<'a> Change<'a> {
 impl<'a> Report<'a> {
     pub(super) fn new(plan: &'a Plan<'_>, cluster: &Cluster, scope: &Scope, shows_values: bool) -> Self {
         let mut warnings = exemptions("not pruned", &plan.exempt);
+        if plan.exempt.iter().any(|(_, reason)| *reason == Protection::Secret) {
+            warnings.push(SECRET_REMEDY.to_owned());
+        }
         warnings.extend(hidden(cluster, scope).map(|subjects| format!("pruning may be incomplete: {subjects}")));
         for new in plan.steps.iter().filter_map(Step::new_object) {
-            let texts = new.as_entry().into_iter().flat_map(|entry| support::warnings(entry));
-            warnings.extend(texts.map(|text| format!("{}: {text}", new.label())));
+            warnings.extend(new.warnings().iter().map(|text| format!("{}: {}", new.label(), escape::line(text))));
         }
+        warnings.extend(hidden_links(plan, cluster));
         if let count @ 2.. = batches(&key_operations(&plan.steps)).count() {
             let limits = format!("{BATCH_KEYS} keys or {} KiB", BATCH_BYTES >> 10);
             warnings.push(format!("the keys need {count} batches of at most {limits}, and only each batch is atomic"));
@@ -194,7 +202,10 @@ fn details(step: &Step<'_>, shows_values: bool) -> Vec<String> {
             vec![Vec::from_iter(versions.map(|key| shown_value(key.value(), shows_values))).join(" -> ")]
         }
         Step::Update(old, new) => {
-            let lines = difference::lines(&old.object.public_document(), &new.public_document());
+            let mut lines = difference::lines(&old.object.public_document(), &new.public_document());
+            if let Some(line) = lines.iter_mut().find(|line| line.starts_with(UNADOPTED)) {
+                ADOPTION.clone_into(line);
+            }
             if lines.is_empty() { vec!["a secret changes".to_owned()] } else { lines }
         }
         Step::Create(_) | Step::Delete(_) => Vec::new(),
@@ -244,6 +255,26 @@ pub(super) fn exemptions(effect: &str, exempt: &[(&Object, Protection)]) -> Vec<
         format!("{effect}, because {reason}: {names}{more}")
     };
     by_reason.into_iter().map(note).collect()
+}
+
+/// The servers refuse a protocol or a subset that does not fit the entries that refer to it, also hidden ones.
+fn hidden_links(plan: &Plan<'_>, cluster: &Cluster) -> Option<String> {
+    use mesh::Kind::{IngressGateway, ProxyDefaults, ServiceDefaults, ServiceResolver, ServiceRouter, ServiceSplitter};
+    [ServiceRouter, ServiceSplitter, ServiceResolver, IngressGateway]
+        .into_iter()
+        .find(|kind| cluster.filtered_kinds.contains(&Kind::Entry(*kind)))?;
+
+    let protocol =
+        |object: Option<&Object>| object.map(|object| object.document()["Protocol"].take()).unwrap_or_default();
+    let step = plan.steps.iter().find(|step| match step.subject().kind {
+        Kind::Entry(ServiceDefaults) => protocol(step.old().map(|old| &old.object)) != protocol(step.new_object()),
+        Kind::Entry(ProxyDefaults | ServiceResolver | ServiceSplitter | ServiceRouter) => true,
+        _ => false,
+    })?;
+    let label = step.subject().label();
+    Some(format!(
+        "the token may not read all routes, splits and resolvers, and one of them may make the servers refuse {label}"
+    ))
 }
 
 /// Says which owned objects the token may not read, if any.

@@ -36,7 +36,7 @@ fn plan(documents: &[Value], cluster: &Cluster, prunes: bool) -> String {
         Ok(plan) => plan,
         Err(error) => return error.to_string(),
     };
-    if let Err(error) = order::sort(&mut plan, &declaration, cluster) {
+    if let Err(error) = order::sort(&mut plan, &declaration, cluster, Some(false)) {
         return error.to_string();
     }
     let output = Report::new(&plan, cluster, &declaration.scope, false).output(Format::Pretty, 0);

@@ -318,8 +318,10 @@ impl Client {
     /// The primary, if this datacenter is a secondary. Writes of entries and ACLs go there, and need its indexes.
     pub(crate) fn primary_datacenter(&self) -> Result<Option<String>, ClientError> {
         let status: serde_json::Value = match self.get("/v1/acl/replication", &[]) {
-            // ACLs are disabled, so the operators' route needs no permission.
-            Err(ClientError::Status { status: 401, .. }) => self.get("/v1/operator/replication", &[])?,
+            // ACLs are disabled, so the operators' route needs no permission. Consul lacks that route.
+            Err(ClientError::Status { status: 401, .. }) => {
+                self.find("/v1/operator/replication", &[])?.unwrap_or_default()
+            }
             status => status?,
         };
         Ok(status["SourceDatacenter"].as_str().filter(|name| !name.is_empty()).map(str::to_owned))

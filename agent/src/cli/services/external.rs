@@ -43,7 +43,7 @@ fn remove_replaced_checks(client: &Client, node: &str, checks: &Value) -> Result
 }
 
 /// The check of an instance in a registration. `number` counts from 1.
-pub(crate) fn check(instance: &str, number: usize, definition: &Value) -> Value {
+fn check(instance: &str, number: usize, definition: &Value) -> Value {
     let id = if number == 1 { format!("service:{instance}") } else { format!("service:{instance}:{number}") };
     json!({"CheckID": id, "Name": format!("Service '{instance}' check"), "ServiceID": instance, "Definition": definition})
 }

@@ -8,7 +8,7 @@ use std::net::{TcpListener, TcpStream};
 use std::thread;
 
 /// Runs `apply -prune` through a relay. That calls `before_write` with each write, and loses its response if that says so.
-fn apply_through_relay(
+pub(super) fn apply_through_relay(
     agent: &Agent,
     directory: &Directory,
     mut before_write: impl FnMut(&str) -> bool + Send,
@@ -38,7 +38,7 @@ fn apply_through_relay(
 }
 
 /// One HTTP message with a `content-length`, or without a body.
-fn read_message(stream: &mut TcpStream) -> Option<String> {
+pub(super) fn read_message(stream: &mut TcpStream) -> Option<String> {
     let mut message = String::new();
     while !message.ends_with("\r\n\r\n") {
         let mut byte = [0];

@@ -66,6 +66,18 @@ fn each_mistake_is_named_with_its_file_before_a_connection_is_made() {
         (node(json!([{"name": "a", "prot": 1}])), "did you mean"),
         (node(json!([{"name": "a"}, {"name": "A"}])), "declared twice"),
         (node(json!([{"name": "a", "check": {"args": ["true"]}}])), "args is not supported"),
+        (node(json!([{"name": "a", "check": {"ttl": "2s"}}])), "no monitor would run the check \"service:a\""),
+        (node(json!([{"name": "a", "check": {"tcp": "a:1"}}])), "Interval must be > 0"),
+        (defaults("a\nb", "tcp"), "line break"),
+        (json!({"Kind": "prepared-query", "Service": {"Service": "a"}}), "needs a Name"),
+        (json!({"Kind": "acl-policy", "Name": "a", "RulesFile": "../outside/token"}), "outside the paths"),
+        (json!({"Kind": "acl-policy", "Name": "a", "RulesFile": "absent.hcl"}), "absent.hcl"),
+        (json!({"Kind": "acl-policy", "Name": "a", "RulesFile": "."}), "no regular file"),
+        (json!({"key_prefix": {"a": {"policy": "read"}}}), "RulesFile = \"wrong.json\""),
+        (json!([{"key": "a", "flags": 0, "value": ""}]), "kv export"),
+        (json!({"apiVersion": "consul.hashicorp.com/v1alpha1", "kind": "Mesh"}), "Kubernetes resource"),
+        (json!({"data_dir": "/var/lib/consul"}), "configuration of an agent"),
+        (keys("b/", 0..100_001, ""), "apply their directories separately"),
         (json!({"name": "a package"}), "no Kind"),
     ];
 
@@ -84,6 +96,10 @@ fn each_mistake_is_named_with_its_file_before_a_connection_is_made() {
 
     directory.write("wrong.json", "Kind = \"keys\"\nValues { password = hunter2 }");
     assert_refused(directory.path(), &["wrong.json: At 2:21", "in quotes"]);
+    directory.write("wrong.json", "Kind = \"keys\"\nValues {\n a = \"${\"\n b = \"}\"\n}");
+    assert_refused(directory.path(), &["wrong.json: At 3:6", "does not end on its line"]);
+    fs::File::create(directory.0.join("wrong.json")).unwrap().set_len(1 << 40).unwrap();
+    assert_refused(directory.path(), &["wrong.json: ", "more than 32 MiB"]);
     directory.put("wrong", &json!({"Kind": "scope", "Owns": ["service-*/shop-*"]}));
     assert_refused(directory.path(), &["defaults.json: service-defaults/web is outside the scope"]);
     assert_refused(&format!("{}/keys.json", directory.path()), &["takes only directories"]);

@@ -1,8 +1,11 @@
 //! `lictor apply` and `lictor export`.
 
+mod definitions;
 mod failures;
 mod files;
 mod property;
+mod repositories;
+mod steps;
 mod team;
 
 use crate::support::cluster::{Agent, Cluster, lictor, until};

@@ -10,11 +10,11 @@ use std::path::Path;
 
 const ROUNDS: usize = 12;
 
-fn pick<T: Clone>(rng: &mut Rng, choices: &[T]) -> T {
+pub(super) fn pick<T: Clone>(rng: &mut Rng, choices: &[T]) -> T {
     choices[rng.below(choices.len() as u64) as usize].clone()
 }
 
-fn some<T: Clone>(rng: &mut Rng, choices: &[T]) -> Vec<T> {
+pub(super) fn some<T: Clone>(rng: &mut Rng, choices: &[T]) -> Vec<T> {
     let mut chosen = choices.to_vec();
     rng.shuffle(&mut chosen);
     chosen.truncate(rng.below(choices.len() as u64 + 1) as usize);
@@ -70,7 +70,7 @@ fn node(rng: &mut Rng, name: &str) -> Value {
     let checks = [
         json!({"tcp": "192.0.2.1:1", "interval": 90, "notes": "n"}),
         json!({"http": "https://192.0.2.1/", "interval": "1m", "tls_skip_verify": true, "expect": "ok"}),
-        json!({"ttl": "30s"}),
+        json!({"h2ping": "192.0.2.1:2", "h2ping_use_tls": false, "interval": "500ms"}),
     ];
     let service = |id: &str| {
         let weights = pick(rng, &[json!(null), json!({"passing": 3, "warning": 0})]);
@@ -83,7 +83,7 @@ fn node(rng: &mut Rng, name: &str) -> Value {
     json!({
         "Kind": "external-node", "Name": name, "Address": pick(rng, &["192.0.2.1", "db.example.com"]),
         "Meta": {"rack": pick(rng, &["", "1"])}, "Services": some(rng, &services),
-        "Checks": some(rng, &[json!({"name": "disk"}), json!({"id": "ssh", "name": "SSH", "tcp": "192.0.2.1:22"})]),
+        "Checks": some(rng, &[json!({"name": "disk"}), json!({"id": "ssh", "name": "SSH", "tcp": "192.0.2.1:22", "interval": "5s"})]),
     })
 }
 
@@ -109,7 +109,11 @@ fn entries(rng: &mut Rng, name: &str) -> Vec<Value> {
 
 /// The files below a directory, by their relative paths.
 fn contents(root: &Path) -> BTreeMap<String, String> {
-    let files = walkdir::WalkDir::new(root).into_iter().map(Result::unwrap).filter(|entry| entry.file_type().is_file());
+    let files = ignore::WalkBuilder::new(root)
+        .standard_filters(false)
+        .build()
+        .map(Result::unwrap)
+        .filter(|entry| entry.path().is_file());
     let read =
         |path: &Path| (path.strip_prefix(root).unwrap().display().to_string(), fs::read_to_string(path).unwrap());
     files.map(|entry| read(entry.path())).collect()

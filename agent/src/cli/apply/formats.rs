@@ -1,0 +1,134 @@
+//! Recognizes Consul's configuration in the formats that `apply` does not read, so that none is skipped in silence.
+
+use super::object::Kind;
+use lictor_api::acl::rules::Rules;
+use lictor_base::escape;
+use lictor_base::json::same;
+use std::path::Path;
+
+/// The extensions of files that may hold such configuration. Scripts and documentation often quote it, and are not listed.
+const EXTENSIONS: [&str; 17] = [
+    "", "acl", "cfg", "conf", "ctmpl", "j2", "json5", "jsonc", "policy", "rules", "tf", "tmpl", "tofu", "toml", "tpl",
+    "yaml", "yml",
+];
+/// Keys by which the file of an agent is known.
+const AGENT_KEYS: [&str; 9] =
+    ["acl", "check", "checks", "data_dir", "datacenter", "retry_join", "server", "service", "services"];
+
+/// What a file is, if it is no document.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum OtherFormat {
+    #[error("it is a Kubernetes resource in {0}, which apply does not read; write it as a config entry in HCL or JSON")]
+    Kubernetes(&'static str),
+    #[error("it is Terraform's configuration of Consul, which apply does not read")]
+    Terraform,
+    #[error("it is a document in {0}, which apply does not read; write it in a .hcl or .json file")]
+    Document(String),
+    #[error("it is the output of `kv export`; use `lictor kv import`, or write a keys document")]
+    KvExport,
+    #[error("it is a job of Nomad, and no document")]
+    NomadJob,
+    #[error("it is the configuration of an agent, and no document")]
+    Agent,
+    #[error(
+        "it has the rules of a policy, but no Kind. Add a document beside it:\n  Kind      = \"acl-policy\"\n  Name      = \
+         \"{name}\"\n  RulesFile = \"{file}\""
+    )]
+    Policy { name: String, file: String },
+}
+
+fn extension(path: &Path) -> String {
+    path.extension().unwrap_or_default().to_string_lossy().to_lowercase()
+}
+
+/// Whether [`of_other_file`] may recognize a file with this name.
+pub(super) fn is_candidate(path: &Path) -> bool {
+    EXTENSIONS.contains(&&*extension(path))
+}
+
+/// For a file whose extension is not that of a document.
+pub(super) fn of_other_file(path: &Path, text: &str) -> Option<OtherFormat> {
+    let has_kind = |line: &str| {
+        field(line)
+            .is_some_and(|(key, kind)| same(key, "Kind") && Kind::documents().any(|known| known.as_str() == kind))
+    };
+    match &*extension(path) {
+        "yaml" | "yml" if is_kubernetes_resource(text) => Some(OtherFormat::Kubernetes("YAML")),
+        // A pipeline may quote a document in one of its steps.
+        "yaml" | "yml" => {
+            let mut outermost = text.lines().filter(|line| !line.starts_with(' '));
+            outermost.any(has_kind).then(|| OtherFormat::Document("YAML".to_owned()))
+        }
+        "tf" | "tofu" => {
+            text.lines().any(|line| line.starts_with("resource \"consul_")).then_some(OtherFormat::Terraform)
+        }
+        _ if text.starts_with("#!") => None,
+        "toml" if text.lines().any(has_kind) => Some(OtherFormat::Document("TOML".to_owned())),
+        "" if text.lines().any(has_kind) => Some(OtherFormat::Document("a file without an extension".to_owned())),
+        other if text.lines().any(has_kind) => Some(OtherFormat::Document(format!("a .{other} file"))),
+        _ => policy(path, text),
+    }
+}
+
+/// For a file that was read as a document, but has no known `Kind`.
+pub(super) fn of_refused_file(path: &Path, text: &str) -> Option<OtherFormat> {
+    let start = String::from_iter(text.chars().filter(|c| !c.is_whitespace()).take(8));
+    let has_key =
+        |keys: &[&str]| text.lines().filter_map(field).any(|(key, _)| keys.iter().any(|known| same(known, key)));
+    if start.starts_with("[{\"key\"") {
+        Some(OtherFormat::KvExport)
+    } else if is_kubernetes_resource(text) {
+        Some(OtherFormat::Kubernetes("JSON"))
+    } else if text.lines().any(|line| line.starts_with("job \"")) {
+        Some(OtherFormat::NomadJob)
+    } else {
+        policy(path, text)
+            .or_else(|| (has_key(&AGENT_KEYS) && !has_key(&["Kind", "Name"])).then_some(OtherFormat::Agent))
+    }
+}
+
+/// The annotations of pods have that domain too.
+fn is_kubernetes_resource(text: &str) -> bool {
+    let mut fields = text.split(['\n', ',']).filter_map(field);
+    fields.any(|(key, value)| key == "apiVersion" && value.starts_with("consul.hashicorp.com/"))
+}
+
+fn policy(path: &Path, text: &str) -> Option<OtherFormat> {
+    Rules::parse(text).ok().filter(|parsed| !parsed.rules.is_empty())?;
+    let file = path.file_name()?.to_string_lossy();
+    let name = file.split('.').next()?.replace(|c: char| !c.is_ascii_alphanumeric() && c != '_', "-");
+    Some(OtherFormat::Policy { name, file: escape::line(&file).to_string() })
+}
+
+/// The key at the start of a line, and the first word of its value, in any of these formats.
+fn field(line: &str) -> Option<(&str, &str)> {
+    let (key, rest) = line.trim_start_matches([' ', '\t', '-', '{', '[']).split_once([':', '=', '{'])?;
+    let value = rest.trim_start_matches([' ', '\t', '"', '\'']).split([' ', '"', '\'', ',', '\r']).next()?;
+    Some((key.trim().trim_matches(['"', '\'']), value))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn configuration_is_told_from_the_files_that_only_mention_it() {
+        let entry = "Kind = \"service-defaults\"\nName = \"web\"";
+        for (file, text, expected) in [
+            ("a.YML", "a: 1\n---\napiVersion: 'consul.hashicorp.com/v1alpha1'\r\n", "Kubernetes resource in YAML"),
+            ("a.yaml", "- kind: service-intentions\n  name: db", "document in YAML"),
+            ("a.yaml", "apiVersion: apps/v1\nannotations:\n  consul.hashicorp.com/connect-inject: 'true'", ""),
+            ("ci.yml", "steps:\n  - run: |\n      Kind = \"service-defaults\"", ""),
+            ("a.tf", "resource \"consul_config_entry\" \"web\" {}", "Terraform"),
+            ("a.tf", "resource \"aws_instance\" \"web\" {}", ""),
+            ("a.toml", entry, "in TOML"),
+            ("a.hcl.j2", entry, "in a .j2 file"),
+            ("deploy", "#!/bin/sh\nKind = \"service-defaults\"", ""),
+            ("team a.policy", "key_prefix \"a/\" { policy = \"read\" }", "Name      = \"team-a\""),
+            ("LICENSE", "# Only a comment", ""),
+        ] {
+            let found = of_other_file(Path::new(file), text).map(|format| format.to_string()).unwrap_or_default();
+            assert!(found.contains(expected) && found.is_empty() == expected.is_empty(), "{file}: {found}");
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Lists the files below a directory, within bounds.
+
+use ignore::{DirEntry, WalkBuilder};
+use lictor_base::cause::cause;
+use std::ffi::OsStr;
+use std::path::{Path, PathBuf};
+
+/// The file whose patterns, in git's syntax, name what is no document.
+pub(super) const IGNORE_FILE: &str = ".lictorignore";
+/// Maximum number of files and directories below one path.
+const ENTRIES_MAX: usize = 200_000;
+const DEPTH_MAX: usize = 32;
+
+/// Why the files below a path cannot be listed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum WalkError {
+    #[error("{0}")]
+    Read(String),
+    #[error("it is a broken link, and may have led to documents; repair or remove it")]
+    BrokenLink,
+    #[error("it lies more than {DEPTH_MAX} directories deep, or in a loop of links")]
+    TooDeep,
+    #[error("it has more than {ENTRIES_MAX} files; apply its directories separately")]
+    TooMany,
+}
+
+/// What the files are listed for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// Links are followed, since pruning would delete the objects of a linked document that is skipped.
+    Documents,
+    /// No pattern applies, since one for documents, such as `*.yaml`, would make pruning delete keys.
+    Values,
+}
+
+/// All but the directories, what has a hidden name, and what is ignored. The error has the path that it concerns.
+pub(super) fn files(root: &Path, purpose: Purpose) -> Result<Vec<DirEntry>, (PathBuf, WalkError)> {
+    let mut walker = WalkBuilder::new(root);
+    walker.standard_filters(false).filter_entry(|entry| !is_hidden(entry.file_name()));
+    if purpose == Purpose::Documents {
+        walker.follow_links(true).add_custom_ignore_filename(IGNORE_FILE);
+    }
+
+    let mut files = Vec::new();
+    for (count, entry) in walker.build().enumerate() {
+        match entry {
+            _ if count > ENTRIES_MAX => return Err((root.to_owned(), WalkError::TooMany)),
+            Ok(entry) if entry.depth() > DEPTH_MAX + 1 => return Err((entry.into_path(), WalkError::TooDeep)),
+            Ok(entry) if entry.file_type().is_some_and(|kind| kind.is_dir()) => {
+                entry.error().map_or(Ok(()), |error| Err(explain(&entry.path().join(IGNORE_FILE), error)))?;
+            }
+            Ok(entry) => files.push(entry),
+            Err(error) => match explain(root, &error) {
+                // Editors lock a file with a broken link.
+                (path, _) if path != root && path.file_name().is_some_and(is_hidden) => {}
+                problem => return Err(problem),
+            },
+        }
+    }
+    Ok(files)
+}
+
+/// `path`: what the error concerns, unless it names another.
+fn explain(path: &Path, error: &ignore::Error) -> (PathBuf, WalkError) {
+    let problem = match error {
+        ignore::Error::WithPath { path, err } => return explain(path, err),
+        ignore::Error::WithDepth { err, .. } => return explain(path, err),
+        ignore::Error::Loop { child, .. } => return (child.clone(), WalkError::TooDeep),
+        _ if path.is_symlink() && !path.exists() => WalkError::BrokenLink,
+        other => WalkError::Read(other.io_error().map_or_else(|| other.to_string(), cause)),
+    };
+    (path.to_owned(), problem)
+}
+
+pub(super) fn is_hidden(name: &OsStr) -> bool {
+    name.as_encoded_bytes().starts_with(b".")
+}
