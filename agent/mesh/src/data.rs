@@ -1,5 +1,6 @@
 //! The decoded values of resources.
 
+use crate::direct::{Member, Proxied};
 use crate::intentions::Intentions;
 use lictor_catalog::mesh::{
     CentralDefaults, Chain, GatewayService, IngressGateway, Invalid, MeshSettings, Proxy, ServiceResolver, Upstream,
@@ -30,6 +31,8 @@ pub enum Data {
     Intentions(Arc<Intentions>),
     Chain(Arc<Chain>),
     Instances(Instances, Extent),
+    Members(Arc<[Member]>),
+    Proxied(Arc<Proxied>, Extent),
     Rows(Arc<[query::Instance]>),
     Query {
         service: String,

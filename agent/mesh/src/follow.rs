@@ -13,7 +13,7 @@ use std::task::{Context, Poll};
 /// snapshot stays valid. The stream never ends.
 ///
 /// `open` starts a [`watch`](crate::watch) of a resource, or subscribes to a shared one. It is dropped when the proxy
-/// no longer needs the resource.
+/// no longer needs the resource. [`Resource::Direct`] needs [`watch_direct`](crate::watch_direct) instead.
 pub fn follow<W: Stream<Item = Data>>(
     source: Source,
     open: impl FnMut(&Resource) -> W,
@@ -21,7 +21,7 @@ pub fn follow<W: Stream<Item = Data>>(
     snapshots(source, open, false)
 }
 
-/// As [`follow`], for a proxy that enforces [`EXT_AUTHZ`](crate::EXT_AUTHZ).
+/// As [`follow`], for a proxy that enforces [`EXT_AUTHZ`](crate::EXT_AUTHZ), and calls no instance directly.
 pub fn follow_for_envoy<W: Stream<Item = Data>>(
     source: Source,
     open: impl FnMut(&Resource) -> W,

@@ -13,6 +13,7 @@
 mod assembly;
 mod buckets;
 mod data;
+mod direct;
 mod follow;
 mod intentions;
 mod resource;
@@ -24,6 +25,7 @@ mod watch;
 pub use assembly::{EXT_AUTHZ, SnapshotError, Source};
 pub use buckets::Buckets;
 pub use data::{Data, Extent, Health, Instance, Instances, Leaf, Registration, Roots};
+pub use direct::{Member, Proxied, watch_direct};
 pub use follow::{follow, follow_for_envoy};
 pub use intentions::Intentions;
 pub use lictor_client::rows::TaggedAddress;

@@ -2,6 +2,7 @@
 
 use crate::buckets::Buckets;
 use crate::data::{Data, Extent, Instance, Instances, Leaf, Registration, Roots, catalog_row};
+use crate::direct::{self, Proxied};
 use crate::intentions::Intentions;
 use http::Method;
 use lictor_catalog::mesh::{Chain, ChainOverrides, ConfigEntry, Intention};
@@ -45,6 +46,15 @@ pub enum Resource {
         connect: bool,
         datacenter: Remote,
     },
+    /// The instances of a service that have no proxy. A plain watch of it yields all instances, as [`Data::Members`].
+    Direct {
+        service: String,
+        tag: Option<Box<str>>,
+        filter: String,
+        datacenter: Remote,
+    },
+    /// Which instances of a service have a proxy.
+    Proxies(String, Remote),
     /// The instances of a service as rows of the catalog, for clients outside the mesh.
     Rows(String, Remote),
     /// A prepared query, by name or ID.
@@ -81,9 +91,11 @@ impl Resource {
     }
 
     /// The other datacenter that it is read from.
-    fn remote(&self) -> Option<&String> {
+    pub(crate) fn remote(&self) -> Option<&String> {
         match self {
             Self::Instances { datacenter, .. }
+            | Self::Direct { datacenter, .. }
+            | Self::Proxies(_, datacenter)
             | Self::Rows(_, datacenter)
             | Self::Query(_, datacenter)
             | Self::MeshGateways(datacenter) => datacenter.as_ref(),
@@ -119,10 +131,14 @@ impl Resource {
                 Request { method, body: body.unwrap_or_default(), query, ..get("/v1/discovery-chain/", service) }
             }
             Self::Instances { service, tag, filter, connect, .. } => {
-                get(if *connect { "/v1/health/connect/" } else { "/v1/health/service/" }, service)
-                    .queries((!filter.is_empty()).then(|| ("filter", filter.clone())))
-                    .queries(tag.as_deref().map(|tag| ("tag", tag.to_owned())))
+                let path = if *connect { "/v1/health/connect/" } else { "/v1/health/service/" };
+                selecting(get(path, service), tag.as_deref(), filter)
             }
+            // An empty caller keeps a target that is never called from being recorded as a missing service.
+            Self::Direct { service, tag, filter, .. } => {
+                selecting(get("/v1/health/service/", service), tag.as_deref(), filter).query("caller", "")
+            }
+            Self::Proxies(service, _) => get("/v1/health/connect/", service),
             Self::Rows(service, _) => get("/v1/health/service/", service),
             Self::Query(name, _) => {
                 get(&format!("/v1/query/{}/execute", escape_segment(name)), "").query("connect", true)
@@ -181,6 +197,8 @@ impl Resource {
             Self::Instances { .. } => {
                 Data::Instances(instances(buckets.apply(response, self.remote().is_some())?), extent)
             }
+            Self::Direct { .. } => Data::Members(direct::members(response, self.remote().is_some())?),
+            Self::Proxies(..) => Data::Proxied(Arc::new(Proxied::decode(response)?), extent),
             Self::Rows(..) => Data::Rows(response.json::<Vec<_>>()?.into_iter().filter_map(catalog_row).collect()),
             Self::Query(..) => {
                 #[derive(Deserialize)]
@@ -215,6 +233,11 @@ impl Resource {
             }
         })
     }
+}
+
+fn selecting(request: Request, tag: Option<&str>, filter: &str) -> Request {
+    let request = request.queries((!filter.is_empty()).then(|| ("filter", filter.to_owned())));
+    request.queries(tag.map(|tag| ("tag", tag.to_owned())))
 }
 
 fn service_names(response: &Response) -> Result<BTreeSet<String>, ClientError> {
@@ -256,6 +279,8 @@ impl fmt::Display for Resource {
             Self::Intentions(service) => write!(f, "the intentions of {service:?}"),
             Self::Chain { service, .. } => write!(f, "the discovery chain of {service:?}"),
             Self::Instances { service, .. } | Self::Rows(service, _) => write!(f, "the instances of {service:?}"),
+            Self::Direct { service, .. } => write!(f, "the instances of {service:?} that have no proxy"),
+            Self::Proxies(service, _) => write!(f, "the proxies of {service:?}"),
             Self::Query(name, _) => write!(f, "the prepared query {name:?}"),
             Self::Services => write!(f, "the list of services"),
             Self::MeshGateways(_) => write!(f, "the list of mesh gateways"),

@@ -136,6 +136,8 @@ pub struct Outbound {
     /// For each target of the chain, by ID: its instances, or the mesh gateways that lead to them. Unhealthy ones are
     /// included.
     pub instances: BTreeMap<String, Instances>,
+    /// For each permissive target that has any: its instances without a proxy, which are called without TLS. Empty for Envoy.
+    pub direct: BTreeMap<String, Instances>,
     /// The targets that have no instances only because their datacenter has not responded yet.
     pub unknown: BTreeSet<String>,
 }

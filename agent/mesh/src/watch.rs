@@ -134,6 +134,7 @@ impl State {
 
         let is_emptied = match (&data, &self.last) {
             (Data::Instances(new, _), Some(Data::Instances(old, _))) => new.is_empty() && !old.is_empty(),
+            (Data::Members(new), Some(Data::Members(old))) => new.is_empty() && !old.is_empty(),
             (Data::Rows(new), Some(Data::Rows(old))) => new.is_empty() && !old.is_empty(),
             (Data::Names(new, _), Some(Data::Names(old, _))) => new.is_empty() && !old.is_empty(),
             (Data::VirtualAddresses(new), Some(Data::VirtualAddresses(old))) => new.is_empty() && !old.is_empty(),

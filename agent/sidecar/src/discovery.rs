@@ -17,7 +17,7 @@ use lictor_client::{Agent, ClientError, RECOVERY_TIME, Request, Response, Watch,
 use lictor_mesh::Health;
 use serde::de::IgnoredAny;
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -43,6 +43,8 @@ pub(crate) struct Listing {
     pub(crate) registered_ports: RegisteredPorts,
     /// The instances in maintenance.
     pub(crate) drained: Vec<Address>,
+    /// In the mesh: the instances that have no proxy, and are called without TLS.
+    pub(crate) direct: BTreeSet<Address>,
     /// The token may not read some instances.
     pub(crate) filtered: bool,
 }
@@ -91,8 +93,11 @@ impl Listing {
 }
 
 pub(crate) fn drained(instances: &[lictor_mesh::Instance]) -> Vec<Address> {
-    let drained = instances.iter().filter(|instance| instance.health == Health::Maintenance);
-    drained.map(|instance| Address { host: instance.host.clone(), port: instance.port }).collect()
+    instances.iter().filter(|instance| instance.health == Health::Maintenance).map(address).collect()
+}
+
+pub(crate) fn address(instance: &lictor_mesh::Instance) -> Address {
+    Address { host: instance.host.clone(), port: instance.port }
 }
 
 /// The instance for the balancer, or why it gets no traffic. As in DNS, an instance with a warning is used.

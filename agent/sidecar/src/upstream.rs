@@ -242,7 +242,16 @@ impl Upstream {
         state.has_healthy = listing.instances.len() > listing.retained;
         state.has_had_instance |= !listing.instances.is_empty();
         state.drained = listing.drained;
-        let create = |address: &Address| Arc::new(Endpoint::new(address.clone(), Arc::clone(&self.connector)));
+
+        // An address that moves into or out of the mesh needs new connections.
+        state.balancer.retain(|endpoint| {
+            endpoint.has_tls() == (self.is_in_mesh() && !listing.direct.contains(&endpoint.address))
+        });
+        let create = |address: &Address| {
+            let is_direct = listing.direct.contains(address);
+            let connector = if is_direct { Arc::new(self.connector.direct()) } else { Arc::clone(&self.connector) };
+            Arc::new(Endpoint::new(address.clone(), connector))
+        };
         state.balancer.update(clock::now(), listing.instances, create);
 
         let count = state.balancer.values().len();
@@ -400,7 +409,7 @@ impl Upstream {
         self.endpoints().iter().for_each(|endpoint| endpoint.close_idle());
     }
 
-    /// Whether it is reached by mutual TLS.
+    /// Whether it is reached by mutual TLS, apart from the instances in [`Listing::direct`].
     pub(crate) fn is_in_mesh(&self) -> bool {
         self.connector.tls.is_some()
     }

@@ -137,7 +137,7 @@ fn snapshot_failing_over_to(datacenter: &str, config: &Value, upstream: Value, i
     let upstream = (
         definition,
         parse::<UpstreamConfig>(upstream),
-        Outbound { chain: parse(chain), instances, unknown: [].into() },
+        Outbound { chain: parse(chain), instances, direct: [].into(), unknown: [].into() },
     );
     let leaf = parse(json!({"CertPEM": "c", "PrivateKeyPEM": "k", "ServiceURI": roots().spiffe_id("dc1", "web")}));
     let inbound = Inbound { leaf, intentions: Arc::new(Intentions::new(Vec::new(), true)) };

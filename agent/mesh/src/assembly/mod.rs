@@ -6,10 +6,11 @@ use crate::snapshot::{
     ExposedPath, Inbound, Ingress, LinkedService, MeshGateway, Network, Outbound, Role, Sidecar, Snapshot, is_bound,
 };
 use lictor_catalog::mesh::{
-    CONNECT_TIMEOUT, Chain, ChainNode, ChainOverrides, ChainResolver, ChainTarget, DEFAULT, EnvoyExtension, ExposePath,
-    GatewayService, Proxy, SignedDuration, Upstream, UpstreamConfig, or,
+    ChainOverrides, ChainTarget, DEFAULT, EnvoyExtension, ExposePath, GatewayService, MeshSettings, Proxy, Upstream,
+    UpstreamConfig, or,
 };
 use lictor_catalog::model::ServiceKind;
+use single_target::single_target;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
@@ -51,6 +52,8 @@ macro_rules! read {
 }
 
 mod gateways;
+mod permissive;
+mod single_target;
 mod transparent;
 
 /// One attempt to build a snapshot. It reads all that it can before it fails, so that watches start together.
@@ -60,6 +63,8 @@ pub(crate) struct Assembly<'a> {
     /// Whether something that it has read has not arrived yet.
     pub(crate) is_waiting: bool,
     warnings: Vec<String>,
+    /// Whether the proxy and the `mesh` entry allow calls without TLS.
+    allows_direct: bool,
     /// How often it has read [`Data::Unknown`].
     unknown_reads: usize,
     /// How often it has read [`Data::Failing`].
@@ -86,6 +91,7 @@ impl<'a> Assembly<'a> {
             needs: HashSet::new(),
             is_waiting: false,
             warnings: Vec::new(),
+            allows_direct: false,
             unknown_reads: 0,
             failing_reads: 0,
         }
@@ -146,7 +152,8 @@ impl<'a> Assembly<'a> {
             Source::Value(registration) => Arc::clone(registration),
         };
         let roots = read!(self, Resource::Roots, Roots);
-        let mesh = or_default(read!(self, Resource::MeshEntry, MeshEntry));
+        let mesh: Result<Arc<MeshSettings>, _> = or_default(read!(self, Resource::MeshEntry, MeshEntry));
+        self.allows_direct = !is_envoy && mesh.as_ref().is_ok_and(|mesh| mesh.allow_enabling_permissive_mutual_tls);
 
         let is_sidecar = registration.kind == ServiceKind::ConnectProxy.as_str();
         // Gateways inherit the extensions of `proxy-defaults`, which are meant for sidecars.
@@ -269,12 +276,12 @@ impl<'a> Assembly<'a> {
                 this.read(Resource::Query(name.clone(), remote), |data| match data {
                     Data::Query { service, datacenter: found_in, instances } => {
                         let datacenter = or(found_in, datacenter);
-                        Some(direct(service, cluster.clone(), &settings, Arc::clone(instances), datacenter))
+                        Some(single_target(service, cluster.clone(), &settings, Arc::clone(instances), datacenter))
                     }
                     _ => None,
                 })
             });
-            let empty = direct(name, cluster, &settings, Instances::default(), datacenter);
+            let empty = single_target(name, cluster, &settings, Instances::default(), datacenter);
             let provisional = (!unknown.is_empty()).then_some(Outbound { unknown, ..empty });
             let outbound = self.optional(result)?.or(provisional);
             if context.is_denied { None } else { outbound }
@@ -282,7 +289,7 @@ impl<'a> Assembly<'a> {
 
         let outbound = found.unwrap_or_else(|| {
             let cluster = format!("{name}.{DEFAULT}.{datacenter}.unreachable.{domain}");
-            direct(name, cluster, &settings, Instances::default(), datacenter)
+            single_target(name, cluster, &settings, Instances::default(), datacenter)
         });
         Ok((upstream.clone(), settings, outbound))
     }
@@ -300,8 +307,11 @@ impl<'a> Assembly<'a> {
         let mut unknown = BTreeSet::new();
         let instances = all(chain.targets.iter().map(|(id, target)| {
             Ok((id.clone(), self.tracking_unknown(id, &mut unknown, |this| this.target(target, context))?))
-        }))?;
-        Ok(Some(Outbound { chain, instances, unknown }))
+        }));
+        let mut direct: BTreeMap<_, _> =
+            all(chain.targets.iter().map(|(id, target)| Ok((id.clone(), self.direct_instances(target, context)?))))?;
+        direct.retain(|_, instances| !instances.is_empty());
+        Ok(Some(Outbound { chain, instances: instances?, direct, unknown }))
     }
 
     /// What a proxy connects to for this target.
@@ -454,37 +464,4 @@ fn all<T, C: FromIterator<T>>(results: impl Iterator<Item = Result<T, AssemblyEr
 
 fn or_default<T: Default>(result: Result<T, AssemblyError>) -> Result<T, AssemblyError> {
     if let Err(Some(SnapshotError::Missing(_))) = result { Ok(T::default()) } else { result }
-}
-
-/// A chain that leads straight to these instances.
-fn direct(service: &str, name: String, settings: &UpstreamConfig, instances: Instances, datacenter: &str) -> Outbound {
-    let connect_timeout = match settings.connect_timeout() {
-        SignedDuration(0) => CONNECT_TIMEOUT,
-        configured => configured,
-    };
-    let service = service.to_owned();
-    let datacenter = datacenter.to_owned();
-
-    let resolver = ChainResolver { connect_timeout, target: name.clone(), ..ChainResolver::default() };
-    let node = ChainNode { node_type: "resolver".to_owned(), resolver: Some(resolver), ..ChainNode::default() };
-    let target = ChainTarget {
-        connect_timeout,
-        id: name.clone(),
-        service: service.clone(),
-        datacenter: datacenter.clone(),
-        sni: name.clone(),
-        name: name.clone(),
-        ..ChainTarget::default()
-    };
-
-    let chain = Chain {
-        service_name: service,
-        datacenter,
-        protocol: if settings.protocol.is_empty() { "tcp".to_owned() } else { settings.protocol.to_lowercase() },
-        start_node: name.clone(),
-        nodes: BTreeMap::from([(name.clone(), node)]),
-        targets: BTreeMap::from([(name.clone(), target)]),
-        ..Chain::default()
-    };
-    Outbound { chain: Arc::new(chain), instances: BTreeMap::from([(name, instances)]), unknown: BTreeSet::new() }
 }

@@ -133,6 +133,12 @@ impl<T> Balancer<T> {
         self.invalidate();
     }
 
+    /// Removes the other instances, so that the next update creates them anew.
+    pub(crate) fn retain(&mut self, keeps: impl Fn(&T) -> bool) {
+        self.members.retain(|member| keeps(&member.value));
+        self.invalidate();
+    }
+
     /// Replaces the list. Instances at a known address keep their state.
     pub(crate) fn update(&mut self, now: Instant, instances: Vec<Instance>, create: impl Fn(&Address) -> T) {
         // Ramping up needs other instances to take the traffic meanwhile.

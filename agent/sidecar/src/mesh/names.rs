@@ -1,7 +1,7 @@
 //! Looks up the names that are requested at `-http-proxy`, in the mesh.
 //!
-//! Each name is followed as a copy of this proxy with that one upstream, so that it waits for no other. Only its chain and its
-//! instances are read from the agent.
+//! Each name is followed as a copy of this proxy with that one upstream, so that it waits for no other. Only what concerns its
+//! targets is read from the agent.
 
 use super::listeners::{ListenerError, check_upstream};
 use super::outbound::OutboundConfig;
@@ -14,7 +14,7 @@ use crate::{discovery, lookup};
 use futures_util::future::{FutureExt as _, join};
 use futures_util::stream::{self, LocalBoxStream, StreamExt as _};
 use http::StatusCode;
-use lictor_catalog::mesh::{CentralDefaults, ChainTarget, Proxy, Upstream};
+use lictor_catalog::mesh::{CentralDefaults, ChainTarget, MeshSettings, Proxy, Upstream};
 use lictor_client::{Agent, ClientError};
 use lictor_mesh::{Data, Leaf, Registration, Resource, Role, Roots, Snapshot, SnapshotError, Source};
 use std::sync::Arc;
@@ -25,6 +25,7 @@ use tokio::sync::watch;
 struct Template {
     registration: Arc<Registration>,
     defaults: Arc<CentralDefaults>,
+    mesh: Arc<MeshSettings>,
     roots: Arc<Roots>,
     leaf: Arc<Leaf>,
 }
@@ -33,8 +34,10 @@ type Templates = watch::Sender<Option<Template>>;
 
 impl Template {
     fn new(snapshot: &Snapshot, defaults: Arc<CentralDefaults>) -> Option<Self> {
-        let Snapshot { registration, roots, role: Role::Sidecar(sidecar), .. } = snapshot.clone() else { return None };
-        Some(Self { registration, defaults, roots, leaf: sidecar.inbound.leaf })
+        let Snapshot { registration, mesh, roots, role: Role::Sidecar(sidecar), .. } = snapshot.clone() else {
+            return None;
+        };
+        Some(Self { registration, defaults, mesh, roots, leaf: sidecar.inbound.leaf })
     }
 
     /// The registration as the agent would show it with only this upstream.
@@ -116,13 +119,14 @@ async fn follow<'a>(
         }
         Resource::Roots => subscribe(templates, |template| Data::Roots(Arc::clone(&template.roots))),
         Resource::Leaf(_) => subscribe(templates, |template| Data::Leaf(Arc::clone(&template.leaf))),
-        // The proxy's own snapshot applies these two.
+        Resource::MeshEntry => subscribe(templates, |template| Data::MeshEntry(Arc::clone(&template.mesh))),
+        // The proxy's own snapshot applies them.
         Resource::Intentions(_) => stream::iter([Data::Intentions(Arc::default())]).boxed_local(),
-        Resource::MeshEntry => stream::iter([Data::Missing]).boxed_local(),
         _ => {
             let mut resource = resource.clone();
             // A proxy inherits the tags of its service.
-            if let Resource::Instances { service, connect: true, tag, .. } = &mut resource
+            if let Resource::Instances { service, connect: true, tag, .. } | Resource::Direct { service, tag, .. } =
+                &mut resource
                 && *service == watched.service
             {
                 *tag = watched.tag.as_deref().map(Box::from);

@@ -53,8 +53,9 @@ impl OutboundConfig {
                 active_max: active_max(settings, &chain.protocol),
                 keep_alive,
             };
-            let instances = outbound.instances.get(id).map_or(&[][..], |instances| instances);
-            balancers.update(key, listing(instances, target.subset.only_passing))
+            let [proxies, direct] =
+                [&outbound.instances, &outbound.direct].map(|lists| lists.get(id).map_or(&[][..], |list| list));
+            balancers.update(key, listing(proxies, direct, target.subset.only_passing))
         });
         let targets = targets.collect();
 

@@ -10,8 +10,11 @@ use std::task::Poll;
 
 pub(super) type Snapshots<'a> = LocalBoxStream<'a, Result<Snapshot, SnapshotError>>;
 
-pub(super) fn watch<'a>(agent: impl Agent + 'a, resource: Resource) -> LocalBoxStream<'a, Data> {
-    lictor_mesh::watch(agent, resource).boxed_local()
+pub(super) fn watch(agent: &impl Agent, resource: Resource) -> LocalBoxStream<'_, Data> {
+    match &resource {
+        Resource::Direct { service, .. } => lictor_mesh::watch_direct(agent, service, resource.clone()).boxed_local(),
+        _ => lictor_mesh::watch(agent, resource).boxed_local(),
+    }
 }
 
 fn of_source<'a>(agent: &'a impl Agent, source: Source) -> Snapshots<'a> {

@@ -3,7 +3,7 @@
 use super::MeshContext;
 use crate::balancer::{Address, Instance};
 use crate::definition::SLOW_START_KEY;
-use crate::discovery::{Listing, drained};
+use crate::discovery::{Listing, address, drained};
 use crate::options::UpstreamOptions;
 use crate::proxy::names::Name;
 use crate::proxy::{KeepAlive, Peer};
@@ -77,15 +77,29 @@ impl<'a> Targets<'a> {
     }
 }
 
-/// The instances that get traffic, and why the others do not.
-pub(super) fn listing(instances: &[lictor_mesh::Instance], only_passing: bool) -> Listing {
-    let mut listing = Listing { index: 1, drained: drained(instances), ..Listing::default() };
-    for instance in instances {
+/// The instances that get traffic, and why the others do not. `direct` has those that are called without TLS.
+pub(super) fn listing(
+    proxies: &[lictor_mesh::Instance],
+    direct: &[lictor_mesh::Instance],
+    only_passing: bool,
+) -> Listing {
+    let mut listing = Listing {
+        index: 1,
+        drained: [drained(proxies), drained(direct)].concat(),
+        direct: direct.iter().map(address).collect(),
+        ..Listing::default()
+    };
+    // An address in both lists is a proxy's.
+    for proxy in proxies {
+        listing.direct.remove(&address(proxy));
+    }
+
+    for instance in proxies.iter().chain(direct) {
         let reason = match instance.health {
             _ if instance.is_usable(only_passing) => {
                 listing.retained += usize::from(!instance.is_healthy(only_passing));
                 listing.instances.push(Instance {
-                    address: Address { host: instance.host.clone(), port: instance.port },
+                    address: address(instance),
                     weight: instance.weight,
                     zone: instance.zone.clone(),
                     slow_start: instance.meta.get(SLOW_START_KEY).and_then(|text| parse_duration(text).ok()),

@@ -7,7 +7,7 @@ use super::names::gateway::{self, VisitorError};
 use super::private::PrivateConnection;
 use super::stream::Stream;
 use super::tls::Peer;
-use super::{CONNECTION_WINDOW, HEADER_BYTES_MAX, STREAM_WINDOW};
+use super::{CONNECTION_WINDOW, HEADER_BYTES_MAX, KeepAlive, STREAM_WINDOW};
 use crate::balancer::{Address, Fault};
 use crate::options::UpstreamOptions;
 use crate::os;
@@ -66,6 +66,11 @@ pub(crate) struct Connector {
 }
 
 impl Connector {
+    /// The connector for an instance that has no proxy, in an upstream of the mesh.
+    pub(crate) fn direct(&self) -> Self {
+        Self { tls: None, options: UpstreamOptions { keep_alive: KeepAlive::Server, ..self.options }, ..self.clone() }
+    }
+
     /// Whether each can use the other's connections to an address. Another host gets a new connector for each request.
     pub(super) fn is_equivalent(&self, other: &Self) -> bool {
         std::ptr::eq(self, other) || (self.options.is_passthrough && self.options == other.options)
@@ -200,6 +205,10 @@ impl Endpoint {
             pool: Mutex::default(),
             opening: tokio::sync::Mutex::default(),
         }
+    }
+
+    pub(crate) fn has_tls(&self) -> bool {
+        self.connector.tls.is_some()
     }
 
     /// Whether it has been drained or replaced for `-removal-timeout`. An instance that has returned has a new endpoint, and in the

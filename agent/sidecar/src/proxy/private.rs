@@ -47,7 +47,12 @@ impl PrivatePool {
     pub(super) fn login(&self, connector: &Arc<Connector>) -> Option<Address> {
         let pool = lock(&self.0);
         let mut logins = pool.iter().filter(|idle| idle.connection.has_login && !idle.connection.sender.is_closed());
-        logins.rfind(|idle| Arc::ptr_eq(&idle.connector, connector)).map(|idle| idle.address.clone())
+        // In the mesh, an instance that is called directly has a connector of its own.
+        let is_own = |other: &Arc<Connector>| {
+            Arc::ptr_eq(other, connector)
+                || (connector.tls.is_some() && other.spec == connector.spec && other.name == connector.name)
+        };
+        logins.rfind(|idle| is_own(&idle.connector)).map(|idle| idle.address.clone())
     }
 
     /// A connection with a login is used at any age, unless the request `has_login` credentials for a new one.

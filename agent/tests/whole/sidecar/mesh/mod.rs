@@ -6,6 +6,7 @@ mod envoy;
 mod intentions;
 mod names;
 mod outages;
+mod permissive;
 mod routes;
 
 use super::Sidecar;
@@ -144,7 +145,11 @@ impl Mesh {
 /// Speaks HTTP/1 and HTTP/2, and describes each request in the headers of its response. `/slow` is never answered, and
 /// `/flaky` fails every other time.
 async fn http_server(body: String) -> u16 {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+    http_server_at((Ipv4Addr::LOCALHOST, 0).into(), body).await
+}
+
+async fn http_server_at(address: SocketAddr, body: String) -> u16 {
+    let listener = TcpListener::bind(address).await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let has_failed = Arc::new(AtomicBool::new(false));
     let respond = move |request: http::Request<Incoming>, peer: SocketAddr| {
