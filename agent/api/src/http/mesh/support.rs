@@ -210,7 +210,7 @@ fn lacks_authz_service(extension: &Value) -> bool {
     extension["Name"] == "builtin/ext-authz" && !arguments.contains("grpcservice") && !arguments.contains("httpservice")
 }
 
-/// Warnings about settings that are accepted, but not applied. For a valid entry they are ASCII, as a header requires.
+/// Warnings about settings that are not applied, or that weaken the mesh. For a valid entry they are ASCII, as a header requires.
 pub fn warnings(entry: &ConfigEntry) -> Vec<String> {
     use lictor_catalog::mesh::Kind::{
         ApiGateway, ExportedServices, FileSystemCertificate, HttpRoute, InlineCertificate, JwtProvider, TcpRoute,
@@ -231,7 +231,9 @@ pub fn warnings(entry: &ConfigEntry) -> Vec<String> {
     let mut visit = |key: &str, value: &Value| {
         warnings.push(match (key, value.as_str()) {
             _ if value == false || value == "" => return,
-            ("MutualTLSMode", Some("permissive")) => warning(&format!("{key} = {value}"), false),
+            ("MutualTLSMode", Some("permissive")) => format!(
+                "with {key} = {value}, built-in proxies call the instances that have no proxy without TLS or intentions; Envoy ignores it"
+            ),
             ("Addresses", _) => warning("Destination", false),
             ("DialedDirectly" | "PeerThroughMeshGateways" | "envoy_bootstrap_json_tpl", _) => warning(key, false),
             ("Providers", _) => warning("JWT", true),
