@@ -68,6 +68,8 @@ jobs:
           - script: transparent/run
             binary: true
             packages: busybox-static containerd docker.io iptables redis-server runc tini
+          - script: into-mesh/run
+            binary: true
           - script: mesh-recipes
             binary: true
             packages: nginx-light
