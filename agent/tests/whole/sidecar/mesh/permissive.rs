@@ -49,6 +49,7 @@ impl Mesh {
         while tokio::time::Instant::now() < end {
             let response = self.get(9000, "/").send().await.unwrap();
             assert!(response.status() != 200 || is_proxied(&response), "{response:?}");
+            // The calls must leave the agents time to run.
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     }
@@ -155,6 +156,7 @@ async fn an_instance_is_not_called_directly_while_its_proxy_fails_comes_or_goes(
             api.exit_code().await;
         }
         mesh.register_program("api", port, with_failing_proxy()).await;
+        // A wrong confirmation would come within this time.
         tokio::time::sleep(CONFIRMATION_TIME).await;
     };
     tokio::select! {
