@@ -10,6 +10,7 @@ use crate::resource::Resource;
 use crate::watch::watch;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, Stream, StreamExt as _};
+use lictor_catalog::mesh::{CentralDefaults, or};
 use lictor_catalog::model::{ServiceKind, folded};
 use lictor_client::rows::{HealthEntry, nullable};
 use lictor_client::{Agent, ClientError, ProblemLog, Request, Response, race};
@@ -24,6 +25,11 @@ const SETTLE_TIME: Duration = Duration::from_millis(500);
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// How long the first value waits for its confirmation, which may need another datacenter.
 const START_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Whether a service asks for direct calls. The `mesh` entry must allow them too.
+pub fn has_permissive_mode(defaults: &CentralDefaults) -> bool {
+    or(&defaults.service.mutual_tls_mode, &defaults.proxy.mutual_tls_mode) == "permissive"
+}
 
 /// Identifies one registration of an instance. A later one with the same ID may have a proxy.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

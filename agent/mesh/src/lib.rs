@@ -25,7 +25,7 @@ mod watch;
 pub use assembly::{EXT_AUTHZ, SnapshotError, Source};
 pub use buckets::Buckets;
 pub use data::{Data, Extent, Health, Instance, Instances, Leaf, Registration, Roots};
-pub use direct::{Member, Proxied, watch_direct};
+pub use direct::{Member, Proxied, has_permissive_mode, watch_direct};
 pub use follow::{follow, follow_for_envoy};
 pub use intentions::Intentions;
 pub use lictor_client::rows::TaggedAddress;

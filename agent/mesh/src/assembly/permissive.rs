@@ -2,8 +2,9 @@
 
 use super::{Assembly, AssemblyError, UpstreamContext};
 use crate::data::{Data, Instances};
+use crate::direct::has_permissive_mode;
 use crate::resource::Resource;
-use lictor_catalog::mesh::{ChainTarget, or};
+use lictor_catalog::mesh::ChainTarget;
 use std::sync::Arc;
 
 impl Assembly<'_> {
@@ -30,7 +31,7 @@ impl Assembly<'_> {
     /// A service whose defaults cannot be read is strict.
     fn is_permissive(&mut self, service: &str) -> Result<bool, AssemblyError> {
         match read!(self, Resource::CentralDefaults(service.to_owned()), CentralDefaults) {
-            Ok(defaults) => Ok(or(&defaults.service.mutual_tls_mode, &defaults.proxy.mutual_tls_mode) == "permissive"),
+            Ok(defaults) => Ok(has_permissive_mode(&defaults)),
             Err(Some(_)) => Ok(false),
             Err(None) => Err(None),
         }

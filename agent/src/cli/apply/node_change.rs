@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 #[derive(Default)]
 pub(super) struct Requests {
     pub(super) additions: Vec<Request>,
-    /// Those that may take an instance out of discovery. They follow the additions of all nodes, since its replacement may
+    /// The requests that may take an instance out of discovery. They follow the additions of all nodes, since its replacement may
     /// be on another.
     pub(super) withdrawals: Vec<Request>,
 }

@@ -15,9 +15,9 @@ pub(super) struct Caller<'a> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Path {
     Mesh,
-    /// It connects to the registered addresses, and no route or intention applies to it.
+    /// The caller connects to the registered addresses, and no route or intention applies to it.
     Direct,
-    /// It is not registered, or the token may not read it.
+    /// The caller is not registered, or the token may not read it.
     Unknown,
 }
 

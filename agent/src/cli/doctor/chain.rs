@@ -4,20 +4,25 @@ use super::caller::{Caller, Path};
 use super::report::{Finding, Report, cause_lines};
 use super::{intentions, ports};
 use crate::cli::client::{self, Client, ClientError};
+use futures_util::StreamExt as _;
 use lictor_api::http::wire::traffic::target_name;
 use lictor_catalog::mesh::{Chain, ChainOverrides, ChainResolver, ChainTarget, is_http};
 use lictor_catalog::model::ServiceKind;
 use lictor_client::rows::HealthEntry;
 use lictor_client::{Request, Response};
-use lictor_mesh::{Buckets, Data, Instance, Resource};
+use lictor_mesh::{Buckets, Data, Instance, Resource, has_permissive_mode, watch_direct};
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
+use std::time::Duration;
 
 /// A router leads to a splitter, and that to a resolver.
 const DEPTH_MAX: usize = 3;
+/// A watch retries its errors without end.
+const DIRECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What a proxy finds at one target of a chain.
 enum Availability {
-    /// The proxies that get traffic.
+    /// The proxies that get traffic. There are none if all calls are direct.
     Usable(Vec<HealthEntry>),
     /// With the reason.
     Empty(String),
@@ -156,6 +161,11 @@ fn availability(client: &Client, chain: &Chain, target: &ChainTarget) -> Result<
         select(&send(client, resource.request())?, target, if connect { "proxy" } else { "instance" })
     };
     let proxies = look_up(true)?;
+    if let Availability::Empty(_) = proxies
+        && has_direct_instances(client, chain, target)
+    {
+        return Ok(Availability::Usable(Vec::new()));
+    }
 
     // A terminating gateway passes its checks whatever is behind it.
     if let Availability::Usable(usable) = &proxies
@@ -165,6 +175,26 @@ fn availability(client: &Client, chain: &Chain, target: &ChainTarget) -> Result<
         return Ok(Availability::Empty(format!("behind its terminating gateway, {reason}")));
     }
     Ok(proxies)
+}
+
+/// Whether the built-in proxy calls the instances of this service directly while they have no proxy.
+pub(super) fn is_permissive(client: &Client, service: &str) -> bool {
+    let defaults = || read(client, &Resource::CentralDefaults(service.to_owned()));
+    matches!(read(client, &Resource::MeshEntry), Ok(Data::MeshEntry(mesh)) if mesh.allow_enabling_permissive_mutual_tls)
+        && matches!(defaults(), Ok(Data::CentralDefaults(defaults)) if has_permissive_mode(&defaults))
+}
+
+fn has_direct_instances(client: &Client, chain: &Chain, target: &ChainTarget) -> bool {
+    let ChainTarget { service, subset, .. } = target;
+    if !is_permissive(client, service) {
+        return false;
+    }
+
+    let filter = subset.filter.clone();
+    let resource = Resource::Direct { service: service.clone(), tag: None, filter, datacenter: remote(chain, target) };
+    let mut lists = pin!(watch_direct(client, service, resource));
+    let first = client.block_on(async { tokio::time::timeout(DIRECT_TIMEOUT, lists.next()).await });
+    matches!(first, Ok(Some(Data::Instances(found, _))) if found.iter().any(|instance| instance.is_usable(subset.only_passing)))
 }
 
 /// `noun`: what the response lists.

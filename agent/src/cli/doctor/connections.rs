@@ -101,8 +101,9 @@ fn examine_outside_mesh(
         trouble.condition == WireTrouble::CALLS_UNDELIVERED
             && trouble.asked_by.iter().any(|name| name.eq_ignore_ascii_case(caller.name))
     };
-    let needs_proxy =
-        caller.path == Path::Mesh && (subject.own_troubles().any(is_undelivered) || caller.has_upstream(client, name));
+    let needs_proxy = caller.path == Path::Mesh
+        && !chain::is_permissive(client, name)
+        && (subject.own_troubles().any(is_undelivered) || caller.has_upstream(client, name));
     if needs_proxy {
         let cause = format!("{} calls it through the mesh, and no instance of {name} has a proxy", caller.name);
         let remedy =

@@ -49,7 +49,7 @@ pub(super) struct Subject<'a> {
     pub(super) name: &'a str,
     pub(super) caller: Option<Caller<'a>>,
     pub(super) dns: &'a Listener,
-    /// Those of the whole datacenter.
+    /// The troubles of the whole datacenter.
     troubles: &'a [WireTrouble],
 }
 
