@@ -232,12 +232,14 @@
  * @property {string} Service Empty for names that have never had an instance.
  * @property {string} To The service with its subset and datacenter.
  * @property {boolean} TCP
- * @property {number} Sidecars With 0, only the denied calls are known.
+ * @property {boolean} [Plain] Whether some calls were sent without mutual TLS.
+ * @property {number} Sidecars With 0, only the calls that the target has refused are known.
  * @property {Record<'OK' | 'ClientErrors' | 'ServerErrors' | 'Undelivered' | 'Denied', number>} Rates Per second.
  * @property {boolean} Failing
  * @property {string} P50
  * @property {string} P99
  * @property {string} LastFailure
+ * @property {number | null} [LastFailureAgeMs]
  */
 
 /**

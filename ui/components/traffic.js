@@ -10,7 +10,7 @@ import { statusIcon } from './status.js';
 /** @import { Traffic, TrafficRow } from '../api/types.js' */
 
 const MAX_ROWS = 50;
-const HEADINGS = ['From', 'To', 'Calls/s', '4xx', '5xx', 'Undelivered', 'p50', 'p99', 'Last failure'];
+const HEADINGS = ['From', 'To', 'Calls/s', '4xx', '5xx', 'Undelivered', 'p50', 'p99', 'Last failure', 'Cause'];
 
 /**
  * The rows of both directions, the worst first. An error replaces earlier rows, which would look current.
@@ -65,7 +65,8 @@ export function failureMark(rows) {
   if (!rows.some((row) => row.Failing)) {
     return null;
   }
-  const text = rows.every((row) => row.Sidecars > 0) ? `${percent(failureShare(rows))} of calls fail` : 'calls denied';
+  const unreported = rows.find((row) => row.Sidecars === 0);
+  const text = unreported ? `calls ${refusal(unreported)}` : `${percent(failureShare(rows))} of calls fail`;
   return [' ', html('span.health', statusIcon('warning', ''), text)];
 }
 
@@ -78,16 +79,17 @@ function tableRow(row) {
     Denied: denied,
   } = row.Rates;
   const total = totalRate(row);
-  // The target's proxy knows only the calls that it denies.
+  // The target's proxy knows only the calls that it refuses.
   const isReported = row.Sidecars > 0;
   const hasStatus = isReported && !row.TCP;
   const values = [
-    total.toFixed(total < 0.1 ? 2 : 1) + (isReported ? '' : ' denied'),
+    total.toFixed(total < 0.1 ? 2 : 1) + (isReported ? '' : ` ${refusal(row)}`),
     hasStatus && percent(clientErrors / total),
     hasStatus && percent(serverErrors / total),
     isReported && percent((undelivered + denied) / total),
     row.P50,
     row.P99,
+    typeof row.LastFailureAgeMs === 'number' && `${Math.floor(row.LastFailureAgeMs / 1000)} s ago`,
   ];
 
   return html(
@@ -100,10 +102,16 @@ function tableRow(row) {
       'td',
       row.Service ? textLink(pageUrl('services', row.Service), row.To) : row.To,
       row.TCP && mutedText(' (TCP)'),
+      row.Plain && mutedText(' (plain)'),
     ),
     values.map((value, index) => html('td.whole', { 'data-label': HEADINGS[index + 2] }, value || '-')),
     html('td.why', row.Failing && [statusIcon('warning'), ' '], row.LastFailure),
   );
+}
+
+/** @param {TrafficRow} row One whose caller does not report. */
+function refusal(row) {
+  return row.Rates.Undelivered > 0 ? 'failed' : 'denied';
 }
 
 /** @param {TrafficRow} row */

@@ -13,11 +13,11 @@ use lictor_config::flags::switch;
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-const HEADS: [&str; 9] = ["From", "To", "Calls/s", "4xx", "5xx", "Undelivered", "p50", "p99", "Last failure"];
+const HEADS: [&str; 10] = ["From", "To", "Calls/s", "4xx", "5xx", "Undelivered", "p50", "p99", "Last failure", "Cause"];
 pub(super) const NO_REPORTS: &str =
     "No sidecar has reported calls in the last minute. Callers with Envoy or without a sidecar do not report.";
 const AFTER_HELP: &str = "The rows cover the last minute, the worst first. Undelivered calls got no response from an \
-    instance, or were denied.\n\nExit codes: 0 success, 1 error, 3 the list may be incomplete.";
+    instance, or were denied. (plain) marks calls without the mesh's mutual TLS.\n\nExit codes: 0 success, 1 error, 3 the list may be incomplete.";
 
 pub(crate) fn arguments(command: Command) -> Command {
     client::leader_options(
@@ -95,19 +95,31 @@ fn flow_row(flow: &WireFlow) -> Vec<String> {
     let rates = flow.rates;
     let total = rates.total();
     let share = |rate: f64, is_known| if is_known { percent(rate / total) } else { "-".to_owned() };
-    // The target's proxy knows only the calls that it denies.
+    // The target's proxy knows only the calls that it refuses.
     let is_reported = flow.sidecars > 0;
+    let extent = match is_reported {
+        true => "",
+        false if rates.undelivered > 0.0 => " failed",
+        false => " denied",
+    };
+    let marks = match (flow.tcp, flow.plain) {
+        (true, true) => " (TCP, plain)",
+        (true, false) => " (TCP)",
+        (false, true) => " (plain)",
+        (false, false) => "",
+    };
     let has_status = is_reported && !flow.tcp;
     let digits = if total < 0.1 { 2 } else { 1 };
     vec![
         if flow.from.is_empty() { format!("node {}", flow.from_node) } else { flow.from.clone() },
-        if flow.tcp { format!("{} (TCP)", flow.to) } else { flow.to.clone() },
-        format!("{total:.digits$}{}", if is_reported { "" } else { " denied" }),
+        format!("{}{marks}", flow.to),
+        format!("{total:.digits$}{extent}"),
         share(rates.client_errors, has_status),
         share(rates.server_errors, has_status),
         share(rates.undelivered + rates.denied, is_reported),
         or_dash(&flow.p50),
         or_dash(&flow.p99),
+        flow.last_failure_age_ms.map_or_else(|| "-".to_owned(), |age| format!("{} s ago", age / 1000)),
         flow.last_failure.clone(),
     ]
 }

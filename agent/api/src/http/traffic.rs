@@ -8,6 +8,12 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 pub const PATH: &str = "/v1/health/traffic";
+/// The failure that a sidecar reports for a connection with another protocol at an HTTP listener.
+pub const NOT_HTTP: &str = "the caller does not speak HTTP";
+/// The failure that a sidecar reports if a public listener cannot connect to its program.
+pub const PROGRAM_UNREACHABLE: &str = "the target's proxy cannot reach its program";
+pub const PROGRAM_REMEDY: &str = "Start the program, or register the port that it listens on, and let a check connect to \
+    it. The proxy's log has the address that it tries.";
 const TARGETS_MAX: usize = 200;
 const DENIALS_MAX: usize = 50;
 const INSTANCES_MAX: usize = 3;
@@ -31,7 +37,9 @@ pub struct TrafficReport {
     pub targets: Vec<TargetCalls>,
     /// The calls to `Service` that its proxy has denied.
     pub denials: Vec<DeniedCalls>,
-    /// Whether targets or denials were left out, because there were too many.
+    /// The connections to `Service` that its proxy has accepted, but could not serve.
+    pub failed_connections: Vec<FailedConnections>,
+    /// Whether targets or callers were left out, because there were too many.
     pub truncated: bool,
 }
 
@@ -48,6 +56,8 @@ pub struct TargetCalls {
     /// Whether the calls are connections, and no requests.
     #[serde(rename = "TCP")]
     pub tcp: bool,
+    /// Whether a call was sent without the mesh's mutual TLS.
+    pub plain: bool,
     pub calls: u32,
     pub client_errors: u32,
     pub server_errors: u32,
@@ -60,6 +70,10 @@ pub struct TargetCalls {
     pub last_failure: String,
     /// The `HOST:PORT` of the instance at which that failure occurred, if any.
     pub failed_at: String,
+    /// The time since a call got 5xx or was undelivered; without such a call, since one got 4xx.
+    pub failure_age_ms: Option<u32>,
+    /// The time since the end of the last interval in which a call did neither.
+    pub success_age_ms: Option<u32>,
     /// The instances that fail most or are slowest.
     pub instances: Vec<InstanceAverages>,
 }
@@ -86,6 +100,20 @@ pub struct DeniedCalls {
     pub calls: u32,
     /// How many of them an intention that names the source has denied.
     pub intended: u32,
+    /// The time since the last of them.
+    pub failure_age_ms: Option<u32>,
+}
+
+/// The connections of one source that have failed at a proxy for one reason. To their caller, they merely end.
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "PascalCase", deny_unknown_fields)]
+pub struct FailedConnections {
+    pub source: String,
+    /// A fixed phrase.
+    pub failure: String,
+    pub calls: u32,
+    /// The time since the last of them.
+    pub failure_age_ms: u32,
 }
 
 /// Why a report is refused.
@@ -103,6 +131,8 @@ enum ReportError {
     Percent,
     #[error("a denial needs its Source, and the report's Service")]
     UnnamedDenial,
+    #[error("failed connections need their Source and Failure, and the report's Service")]
+    UnnamedFailure,
 }
 
 fn check_length<T>(items: &[T], name: &'static str, max: usize) -> Result<(), ReportError> {
@@ -140,6 +170,7 @@ impl TrafficReport {
         check_texts(&[&self.service, &self.id])?;
         check_length(&self.targets, "targets", TARGETS_MAX)?;
         check_length(&self.denials, "denials", DENIALS_MAX)?;
+        check_length(&self.failed_connections, "rows of failed connections", DENIALS_MAX)?;
 
         for denial in &self.denials {
             if denial.source.is_empty() || self.service.is_empty() {
@@ -147,6 +178,13 @@ impl TrafficReport {
             }
             check_texts(&[&denial.source])?;
             check_counts(denial.calls, &[denial.intended])?;
+        }
+        for failed in &self.failed_connections {
+            if failed.source.is_empty() || failed.failure.is_empty() || self.service.is_empty() {
+                return Err(ReportError::UnnamedFailure);
+            }
+            check_texts(&[&failed.source, &failed.failure])?;
+            check_counts(failed.calls, &[])?;
         }
         self.targets.iter().try_for_each(TargetCalls::check)
     }

@@ -83,7 +83,8 @@ fn is_visible(flow: &Flow, permissions: &dyn Authorizer) -> bool {
 }
 
 fn list<H: Host>(host: &H, view: &View, call: &Call, caller: &Caller) -> Reply {
-    let summary = host.state().monitoring().traffic_summary(view, host.now());
+    let now = host.now();
+    let summary = host.state().monitoring().traffic_summary(view, now);
     let permissions = RecordingAuthorizer::new(&caller.may);
     let [service, from] = ["service", "from"].map(|name| call.params.get(name).map(folded));
     // An unreadable name is always marked as filtered, or the mark would tell whether such calls exist.
@@ -100,7 +101,7 @@ fn list<H: Host>(host: &H, view: &View, call: &Call, caller: &Caller) -> Reply {
     let flows = Vec::from_iter(summary.flows.iter().filter(is_selected));
 
     let mut addresses = Addresses::new(&view.store, &caller.may);
-    let rows = flows.iter().take(ROWS_MAX).map(|flow| row(flow, &mut addresses)).collect();
+    let rows = flows.iter().take(ROWS_MAX).map(|flow| row(flow, &mut addresses, now)).collect();
     let (instances, hides_instances) =
         if service.is_some() { worst_instances(&flows, &mut addresses) } else { Default::default() };
 
@@ -110,7 +111,7 @@ fn list<H: Host>(host: &H, view: &View, call: &Call, caller: &Caller) -> Reply {
     let gaps = [
         (summary.is_early, "The leader is new, and some sidecars may not have reported to it yet."),
         (summary.has_overflowed, "The leader's table is full, so some reports are missing."),
-        (flows.iter().any(|flow| flow.is_truncated), "A sidecar has more targets or denied callers than it reports."),
+        (flows.iter().any(|flow| flow.is_truncated), "A sidecar has more targets or refused callers than it reports."),
         (flows.len() > ROWS_MAX, "Only the worst rows are listed. Name a service or a caller."),
         (is_filtered, "There are calls or instances that this token may not read."),
         (
@@ -125,23 +126,26 @@ fn list<H: Host>(host: &H, view: &View, call: &Call, caller: &Caller) -> Reply {
     if is_filtered { reply.with(FILTERED, "true") } else { reply }
 }
 
-fn row<'a>(flow: &'a Flow, addresses: &mut Addresses<'a>) -> WireFlow {
+fn row<'a>(flow: &'a Flow, addresses: &mut Addresses<'a>, now: Instant) -> WireFlow {
     let (from, from_node) = match flow.source.clone() {
         Source::Service(name) => (name, String::new()),
         Source::Node(name) => (String::new(), name),
     };
     WireFlow {
+        warning: !from.is_empty() && raises_warning(addresses.store, &from, flow),
         from,
         from_node,
         service: flow.service.clone(),
         to: flow.target(),
         tcp: flow.is_tcp,
+        plain: flow.is_plain,
         sidecars: flow.sidecars,
         rates: flow.rates,
-        failing: flow.rates.failure_share() >= FAILING_SHARE,
+        failing: flow.rates.failure_share() >= FAILING_SHARE && !flow.have_failures_stopped(),
         p50: flow.percentile(0.5),
         p99: flow.percentile(0.99),
         last_failure: addresses.last_failure(flow),
+        last_failure_age_ms: flow.last_failure_at().map(|at| now.since(at).as_millis() as u64),
     }
 }
 
@@ -213,6 +217,23 @@ impl<'a> Addresses<'a> {
     }
 }
 
+/// Whether permissions for all callers decide about each request to the service.
+fn has_wildcard_permissions(store: &Store, service: &str) -> bool {
+    let intentions = store.config_entries().service_intentions(service);
+    let mut sources = intentions.into_iter().flat_map(|intentions| &intentions.sources);
+    sources.any(|source| source.name == WILDCARD && !source.permissions.is_empty())
+}
+
+/// Whether the flow of this calling service raises the warning `calls-undelivered`.
+fn raises_warning(store: &Store, caller: &str, flow: &Flow) -> bool {
+    // Without permissions, intentions deny all calls of a caller or none. Its earlier successes then say nothing.
+    let is_denied = flow.is_denied() && !has_wildcard_permissions(store, &flow.service);
+    (is_denied || flow.is_mostly_undelivered())
+        && !flow.service.is_empty()
+        && !flow.have_failures_stopped()
+        && !is_declared(store, caller, flow)
+}
+
 /// Whether the operator has declared that these calls may fail: by a minimum of 0, or by an intention for this caller.
 /// Envoy reports no denials, so the intention is also read here.
 fn is_declared(store: &Store, caller: &str, flow: &Flow) -> bool {
@@ -220,21 +241,21 @@ fn is_declared(store: &Store, caller: &str, flow: &Flow) -> bool {
     let mut sources = intentions.into_iter().flat_map(|intentions| &intentions.sources);
     let is_denied = if flow.sidecars == 0 {
         // Without the caller's report, the requests that permissions deny may be few among many.
-        sources.any(|source| source.name == WILDCARD && !source.permissions.is_empty())
+        has_wildcard_permissions(store, &flow.service)
     } else {
         flow.is_in_mesh && sources.any(|source| source.name == caller && source.action == "deny")
     };
     is_denied || (flow.datacenter.is_empty() && store.is_optional(&folded(&flow.service)))
 }
 
-/// One warning for each pair of services whose calls are mostly undelivered. `recorder` notes the hidden ones.
+/// One warning for each pair of services whose calls are denied, or mostly undelivered. `recorder` notes the hidden ones.
 pub(super) fn warnings<H: Host>(host: &H, caller: &Caller, recorder: &RecordingAuthorizer<'_>) -> Vec<WireTrouble> {
     let view = host.view();
     let summary = host.state().monitoring().traffic_summary(&view, host.now());
     let mut pairs: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for flow in summary.flows.iter().filter(|flow| flow.is_mostly_undelivered() && !flow.service.is_empty()) {
+    for flow in &summary.flows {
         if let Source::Service(source) = &flow.source
-            && !is_declared(&view.store, source, flow)
+            && raises_warning(&view.store, source, flow)
             && is_visible(flow, recorder)
         {
             // A service of this datacenter is not at fault for one of the same name in another.

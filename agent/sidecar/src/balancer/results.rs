@@ -13,6 +13,9 @@ pub(crate) enum Fault {
     Broken,
     #[error("no response in time")]
     Timeout,
+    /// The instance's proxy has responded in place of its program.
+    #[error("the target's proxy cannot reach its program")]
+    Program,
     #[error("status {0}")]
     Status(u16),
     #[error("gRPC status {0}")]

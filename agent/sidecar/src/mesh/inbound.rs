@@ -7,7 +7,7 @@ use crate::proxy::{
     self, Connections, Credentials, ForwardingPolicy, Identity, Owner, Plan, Rejection, Router, Stream,
 };
 use crate::settings::Protocol;
-use crate::traffic::Denials;
+use crate::traffic::{Failure, Refusal, Refusals};
 use crate::upstream::Upstream;
 use arc_swap::ArcSwap;
 use http::header::{HOST, TRANSFER_ENCODING};
@@ -152,7 +152,7 @@ pub(super) struct Inbound {
     pub(super) service: String,
     credentials: Arc<Credentials>,
     all_connections: Arc<Connections>,
-    denials: Arc<Mutex<Denials>>,
+    refusals: Arc<Mutex<Refusals>>,
     config: ArcSwap<InboundConfig>,
     /// Wakes the TCP connections when the intentions change.
     policy_changes: watch::Sender<()>,
@@ -174,7 +174,7 @@ impl Inbound {
         service: String,
         credentials: Arc<Credentials>,
         all_connections: Arc<Connections>,
-        denials: Arc<Mutex<Denials>>,
+        refusals: Arc<Mutex<Refusals>>,
         config: InboundConfig,
     ) -> Self {
         let config = ArcSwap::from_pointee(config);
@@ -182,7 +182,7 @@ impl Inbound {
             service,
             credentials,
             all_connections,
-            denials,
+            refusals,
             config,
             policy_changes: watch::Sender::default(),
             connections: 0.into(),
@@ -249,8 +249,9 @@ impl Inbound {
     async fn serve_tcp(&self, stream: Stream, source: &str, owner: Owner) {
         let mut changes = self.policy_changes.subscribe();
         let Some(local) = self.authorize_connection(source) else { return };
+        let on_failure = || lock(&self.refusals).count(source, Refusal::Program, false);
         tokio::select! {
-            () = proxy::serve_tcp(stream, local, Fallbacks::default(), owner) => {}
+            () = proxy::serve_tcp_or_else(stream, local, Fallbacks::default(), owner, on_failure) => {}
             () = async { while changes.changed().await.is_ok() && self.authorize_connection(source).is_some() {} } => {}
         }
     }
@@ -263,11 +264,13 @@ impl Inbound {
     }
 
     fn record_denial(&self, config: &InboundConfig, protocol: Protocol, source: &str, denial: &Denial) {
-        let is_connection = protocol == Protocol::Tcp;
+        let (refusal, what) = match protocol {
+            Protocol::Tcp => (Refusal::DeniedConnection, "connection"),
+            Protocol::Http => (Refusal::DeniedRequest, "request"),
+        };
         config.local.count(|counters| counters.denied += 1);
-        lock(&self.denials).count(source, is_connection, config.policy.is_intended(source, denial));
+        lock(&self.refusals).count(source, refusal, config.policy.is_intended(source, denial));
         if self.denial_log_throttle.allows() {
-            let what = if is_connection { "connection" } else { "request" };
             tracing::warn!("denied a {what} from {source:?} to {:?}: {denial}", self.service);
         }
     }
@@ -300,6 +303,15 @@ impl Router for Client {
             return Err(Rejection::new(StatusCode::FORBIDDEN, reason));
         }
         Plan::with_targets(std::iter::once(&config.local), config.http.clone())
+    }
+
+    fn record_not_http(&self) {
+        lock(&self.inbound.refusals).count(&self.source, Refusal::NotHttp, false);
+        self.inbound.config.load().local.failed(&Failure::NotHttp);
+    }
+
+    fn is_public_listener(&self) -> bool {
+        true
     }
 }
 

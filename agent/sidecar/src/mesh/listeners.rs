@@ -219,7 +219,7 @@ impl<'a> Listeners<'a> {
             service.to_owned(),
             Arc::clone(&self.context.credentials),
             Arc::clone(&self.context.proxy.connections),
-            Arc::clone(&self.context.proxy.registry.denials),
+            Arc::clone(&self.context.proxy.registry.refusals),
             config,
         );
         Handler::Inbound(Arc::clone(self.inbound.insert(Arc::new(inbound))))

@@ -8,10 +8,12 @@ use super::body::{Body, BodyError, NextFrame};
 use super::connections::{Owner, SETTLE_TIME, Undelivered};
 use super::forward::{StreamReset, forward};
 use super::headers::escape_target;
+use super::names::protocol;
 use super::router::{Router, Routing};
 use super::stream::Stream;
 use super::trailers::Trailers;
 use super::{CLIENT_STREAMS_MAX, CONNECTION_WINDOW, HEADER_BYTES_MAX, STREAM_WINDOW};
+use crate::settings::Protocol;
 use bytes::{Buf as _, Bytes};
 use futures_util::future::{BoxFuture, Either, FutureExt as _};
 use http::{Request, Response, StatusCode};
@@ -51,13 +53,25 @@ pub(crate) fn serve(
     buffers: Arc<Semaphore>,
     owner: Owner,
 ) -> impl Future<Output = ()> {
-    serve_socket(Socket::new(stream, Bytes::new(), &owner), Routing::Fixed(router), buffers, owner)
+    let client = Socket::new(stream, Bytes::new(), &owner);
+    let routing = Routing::Fixed(Arc::clone(&router));
+    serve_socket(client, routing, buffers, owner, move || router.record_not_http())
 }
 
-pub(super) async fn serve_socket(mut client: Socket, routing: Routing, buffers: Arc<Semaphore>, owner: Owner) {
+/// Calls `on_not_http` if the client has begun with another protocol. One that sends nothing may be a port probe.
+pub(super) async fn serve_socket(
+    mut client: Socket,
+    routing: Routing,
+    buffers: Arc<Semaphore>,
+    owner: Owner,
+    on_not_http: impl FnOnce(),
+) {
     client.address = client.stream.socket().peer_addr().ok().map(|address| address.ip());
     while client.unread.len() < HTTP2_START.len() {
         if !client.receive().await {
+            if is_other_protocol(&client.unread) {
+                on_not_http();
+            }
             return;
         }
     }
@@ -65,6 +79,9 @@ pub(super) async fn serve_socket(mut client: Socket, routing: Routing, buffers: 
     if client.unread.starts_with(HTTP2_START) {
         return Box::pin(serve_http2(client, routing, &owner)).await;
     }
+
+    // hyper accepts more than `protocol` does, such as a method in lower case, so both must refuse the bytes.
+    let doubtful = is_other_protocol(&client.unread).then(|| Arc::clone(&client.activity));
     while let Some(idle) = Box::pin(serve_http1(client, &routing, &buffers, &owner)).await {
         client = idle;
         if !client.unread.is_empty() {
@@ -80,6 +97,14 @@ pub(super) async fn serve_socket(mut client: Socket, routing: Routing, buffers: 
             return;
         }
     }
+    if doubtful.is_some_and(|activity| !activity.has_had_request.load(Relaxed)) {
+        on_not_http();
+    }
+}
+
+/// Empty lines may precede a request (RFC 9112, section 2.2).
+fn is_other_protocol(start: &[u8]) -> bool {
+    protocol(start.trim_ascii_start()) == Some(Protocol::Tcp)
 }
 
 async fn serve_http2(mut client: Socket, routing: Routing, owner: &Owner) {
@@ -258,6 +283,7 @@ impl Drop for LastingRequest<'_, '_> {
 struct Activity {
     /// Requests whose response hyper has not encoded completely.
     pending: AtomicUsize,
+    has_had_request: AtomicBool,
     /// There was a request, and the bytes after it belong to the next one.
     is_reusable: AtomicBool,
     /// hyper has output that the socket has not accepted.
@@ -280,6 +306,7 @@ struct PendingResponse(Arc<Activity>);
 impl PendingResponse {
     fn new(activity: &Arc<Activity>) -> Self {
         activity.pending.fetch_add(1, Relaxed);
+        activity.has_had_request.store(true, Relaxed);
         Self(Arc::clone(activity))
     }
 }

@@ -10,7 +10,7 @@ use crate::balancer::{Fault, Outcome};
 use crate::upstream::Lease;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt as _};
-use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, header};
 use hyper::body::{Body as _, Frame, Incoming};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
@@ -27,6 +27,9 @@ use tokio::sync::{Notify, watch};
 const CONTINUE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The same for a body that costs less to send than to wait for.
 const SHORT_CONTINUE_TIMEOUT: Duration = Duration::from_millis(50);
+
+/// Marks the response of a public listener that cannot reach its program. The caller's proxy removes it.
+pub(super) const PROGRAM_UNREACHABLE: HeaderName = HeaderName::from_static("x-lictor-program-unreachable");
 
 const GRPC_UNKNOWN: (&str, u16) = ("UNKNOWN", 500);
 /// By code, each with the HTTP status that `google/rpc/code.proto` gives it.
@@ -151,10 +154,12 @@ fn grpc_error(headers: &HeaderMap) -> Option<(u16, Fault)> {
 
 /// The error in what has been received of a response, with its status.
 pub(super) fn response_error(response: &Response<Body>) -> Option<(u16, Fault)> {
-    match response.status().as_u16() {
-        status @ 400.. => Some((status, Fault::Status(status))),
-        _ => grpc_error(response.body().trailers().unwrap_or_else(|| response.headers())),
-    }
+    let (status, fault) = match response.status().as_u16() {
+        status @ 400.. => (status, Fault::Status(status)),
+        _ => grpc_error(response.body().trailers().unwrap_or_else(|| response.headers()))?,
+    };
+    let is_from_proxy = status == 503 && response.headers().contains_key(PROGRAM_UNREACHABLE);
+    Some((status, if is_from_proxy { Fault::Program } else { fault }))
 }
 
 impl Exchange {

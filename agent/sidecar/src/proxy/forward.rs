@@ -3,7 +3,7 @@
 use super::body::{Body, BodyError};
 use super::connections::{Owner, Undelivered};
 use super::endpoint::ConnectError;
-use super::exchange::{self, Exchange, Upload, UploadWait};
+use super::exchange::{self, Exchange, PROGRAM_UNREACHABLE, Upload, UploadWait};
 use super::idle::IdleTimer;
 use super::names::tunnel;
 use super::router::{ForwardingPolicy, Plan, Rejection, Router, Routing};
@@ -12,7 +12,7 @@ use crate::balancer::{Address, Fault, Outcome};
 use crate::failover::Fallbacks;
 use crate::traffic::Failure;
 use crate::upstream::{ATTEMPTS_MAX, Delivery, Lease, NoInstanceError, Upstream};
-use http::{Method, Request, Response, StatusCode, Version, header};
+use http::{HeaderValue, Method, Request, Response, StatusCode, Version, header};
 use hyper::body::{Body as _, Incoming};
 use hyper::upgrade::OnUpgrade;
 use lictor_base::time::{Instant, format_duration};
@@ -82,6 +82,17 @@ impl ForwardError {
             rejection.reason += "; its proxy also closes connections that the intentions deny";
         }
         rejection
+    }
+
+    fn response(&self, router: &dyn Router, rejection: Rejection, is_grpc: bool) -> Response<Body> {
+        let mut response = error_response(rejection, is_grpc);
+        if let Some(reason) = self.reset() {
+            response.extensions_mut().insert(StreamReset(reason));
+        }
+        if router.is_public_listener() && matches!(self, Self::NoInstance(_) | Self::Connect(_)) {
+            response.headers_mut().insert(PROGRAM_UNREACHABLE, HeaderValue::from_static("true"));
+        }
+        response
     }
 }
 
@@ -198,7 +209,7 @@ pub(super) async fn forward(
     };
     let is_complete = body.as_ref().is_ok_and(Body::is_complete);
 
-    let result = match body {
+    let mut result = match body {
         _ if head.method == Method::CONNECT => Err(ForwardError::Tunnel),
         Ok(mut body) => {
             body.undelivered = Some(undelivered);
@@ -217,17 +228,17 @@ pub(super) async fn forward(
     }
 
     let mut error = result.as_ref().ok().and_then(exchange::response_error);
+    if let (Ok(response), Some((_, Fault::Program))) = (&mut result, error) {
+        // A program that passes the response on would otherwise seem unreachable itself.
+        response.headers_mut().remove(PROGRAM_UNREACHABLE);
+    }
     let mut response = result.unwrap_or_else(|failure| {
         upstream.failed(&failure);
         match failure.failure() {
             Some(cause) => upstream.count_call(|calls| calls.count_undelivered(cause)),
             None => error = Some((400, Fault::Status(400))),
         }
-        let mut response = error_response(failure.rejection(upstream, forwarding), is_grpc);
-        if let Some(reason) = failure.reset() {
-            response.extensions_mut().insert(StreamReset(reason));
-        }
-        response
+        failure.response(router, failure.rejection(upstream, forwarding), is_grpc)
     });
 
     for changes in &forwarding.response_headers {

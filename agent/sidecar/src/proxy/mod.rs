@@ -44,10 +44,10 @@ pub(crate) use exchange::UploadWait;
 pub(crate) use keep_alive::KeepAlive;
 pub(crate) use registry::Registry;
 pub(crate) use router::{
-    Destination, DirectRouter, ForwardingPolicy, HeaderChanges, Plan, Rejection, RetryPolicy, Router,
+    Destination, DirectRouter, ForwardingPolicy, HeaderChanges, Plan, Rejection, RetryPolicy, Router, record_not_http,
 };
 pub(crate) use stream::Stream;
-pub(crate) use tcp::serve as serve_tcp;
+pub(crate) use tcp::{serve as serve_tcp, serve_or_else as serve_tcp_or_else};
 pub(crate) use tls::{Credentials, Identity, Parameters, Peer, TlsMaterial};
 
 use crate::environment::{Environment, Inheritance};

@@ -2,7 +2,7 @@
 
 use super::names::{Name, Names};
 use crate::settings::{MeshProxy, Settings};
-use crate::traffic::Denials;
+use crate::traffic::Refusals;
 use crate::upstream::Upstream;
 use arc_swap::ArcSwap;
 use std::sync::{Arc, Mutex};
@@ -15,7 +15,7 @@ pub(crate) struct Registry {
     pub(crate) service: ArcSwap<String>,
     /// The ID of the registered instance or proxy.
     pub(crate) id: Option<String>,
-    pub(crate) denials: Arc<Mutex<Denials>>,
+    pub(crate) refusals: Arc<Mutex<Refusals>>,
 }
 
 impl Registry {
@@ -26,7 +26,7 @@ impl Registry {
             (None, _) => (String::new(), None),
         };
         let declared = ArcSwap::from_pointee(declared);
-        Self { declared, names, service: ArcSwap::from_pointee(service), id, denials: Arc::default() }
+        Self { declared, names, service: ArcSwap::from_pointee(service), id, refusals: Arc::default() }
     }
 
     pub(crate) fn upstreams(&self) -> Vec<Arc<Upstream>> {

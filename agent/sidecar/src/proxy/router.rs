@@ -2,6 +2,7 @@
 
 use super::names::{Name, NameRouter};
 use crate::failover::{self, Fallbacks};
+use crate::traffic::Failure;
 use crate::upstream::Upstream;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Version, request};
 use std::fmt::Display;
@@ -14,6 +15,23 @@ pub(crate) trait Router: Send + Sync {
 
     /// Gets the request without the headers of its connection, and may change it. Must not block.
     fn route(&self, head: &mut request::Parts) -> Result<Plan, Rejection>;
+
+    /// Counts and logs a connection whose client has sent something other than HTTP.
+    fn record_not_http(&self) {}
+
+    /// Whether its clients are other proxies, and its upstream is the local program.
+    fn is_public_listener(&self) -> bool {
+        false
+    }
+}
+
+/// See [`Router::record_not_http`]. No instance has seen the call, so the balancer does not learn of it.
+pub(crate) fn record_not_http(upstream: &Upstream) {
+    upstream.count_call(|calls| {
+        calls.count_request();
+        calls.count_undelivered(Failure::NotHttp);
+    });
+    upstream.failed(&Failure::NotHttp);
 }
 
 /// What a name at `-http-proxy` stands for.
@@ -55,6 +73,12 @@ impl Router for DirectRouter {
 
     fn route(&self, _: &mut request::Parts) -> Result<Plan, Rejection> {
         self.route_connection()
+    }
+
+    fn record_not_http(&self) {
+        if let Some(preferred) = self.0.first() {
+            record_not_http(preferred);
+        }
     }
 }
 

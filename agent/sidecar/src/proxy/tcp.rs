@@ -14,11 +14,27 @@ use http::StatusCode;
 use std::sync::Arc;
 
 /// Without an instance, the connection is closed.
-pub(crate) async fn serve(client: Stream, upstream: Arc<Upstream>, fallbacks: Fallbacks, owner: Owner) {
+pub(crate) fn serve(
+    client: Stream,
+    upstream: Arc<Upstream>,
+    fallbacks: Fallbacks,
+    owner: Owner,
+) -> impl Future<Output = ()> {
+    serve_or_else(client, upstream, fallbacks, owner, || {})
+}
+
+/// As [`serve`], and calls `on_failure` if no instance accepts the connection.
+pub(crate) async fn serve_or_else(
+    client: Stream,
+    upstream: Arc<Upstream>,
+    fallbacks: Fallbacks,
+    owner: Owner,
+    on_failure: impl FnOnce(),
+) {
     // The client may write, close and exit before the instance has accepted.
     let connecting = Undelivered::new(&owner, true);
     // Boxed, so that an established connection does not keep the memory for connecting.
-    let Ok(instance) = Box::pin(connect(upstream, fallbacks)).await else { return };
+    let Ok(instance) = Box::pin(connect(upstream, fallbacks)).await else { return on_failure() };
     drop(connecting);
     transfer(client, Bytes::new(), instance, &owner).await;
 }

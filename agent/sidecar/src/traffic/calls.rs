@@ -2,11 +2,13 @@
 
 use crate::balancer::{Address, Fault};
 use lictor_base::metrics::Histogram;
+use lictor_base::time::Instant;
+use lictor_runtime::os::clock;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Maximum number of entries in [`Denials`].
-pub(super) const DENIALS_MAX: usize = 50;
+/// Maximum number of entries in [`Refusals`].
+const REFUSALS_MAX: usize = 50;
 
 /// Why a call has failed. The text is fixed, so that no part of a request leaves the sidecar.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -17,6 +19,8 @@ pub(crate) enum Failure {
     Limit,
     #[error("the caller's sidecar lacks open files, ports or memory")]
     Shortage,
+    #[error("the caller does not speak HTTP")]
+    NotHttp,
     #[error("the caller gave up waiting")]
     Abandoned(Address),
     #[error("{0}")]
@@ -30,7 +34,7 @@ impl Failure {
     pub(super) const fn address(&self) -> Option<&Address> {
         match self {
             Self::Abandoned(address) | Self::Attempt(_, address) => Some(address),
-            Self::NoInstance | Self::Limit | Self::Shortage | Self::Response(_) => None,
+            Self::NoInstance | Self::Limit | Self::Shortage | Self::NotHttp | Self::Response(_) => None,
         }
     }
 }
@@ -40,17 +44,20 @@ impl Failure {
 pub(super) struct Failures {
     pub(super) count: u64,
     last: Option<Failure>,
+    last_at: Option<Instant>,
 }
 
 impl Failures {
     fn record(&mut self, failure: Failure) {
         self.count += 1;
         self.last = Some(failure);
+        self.last_at = Some(clock::now());
     }
 
     fn add(&mut self, later: &Self) {
         self.count += later.count;
         self.last = later.last.clone().or_else(|| self.last.take());
+        self.last_at = self.last_at.max(later.last_at);
     }
 }
 
@@ -63,6 +70,8 @@ pub(crate) struct Calls {
     pub(super) server_errors: Failures,
     pub(super) undelivered: Failures,
     pub(super) latency: Histogram,
+    /// Whether an attempt was made without the mesh's mutual TLS.
+    pub(crate) has_plain: bool,
 }
 
 impl Calls {
@@ -104,7 +113,13 @@ impl Calls {
         worst.last.as_ref().or(self.client_errors.last.as_ref())
     }
 
+    /// When a call last failed. A client error counts only if there is no other failure.
+    pub(super) fn last_failure_at(&self) -> Option<Instant> {
+        self.undelivered.last_at.max(self.server_errors.last_at).or(self.client_errors.last_at)
+    }
+
     pub(super) fn add(&mut self, later: &Self) {
+        self.has_plain |= later.has_plain;
         self.requests += later.requests;
         self.connections += later.connections;
         self.client_errors.add(&later.client_errors);
@@ -116,40 +131,65 @@ impl Calls {
     }
 }
 
-/// The calls of one source that the intentions have denied.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct DeniedCalls {
-    pub(super) calls: u64,
-    pub(super) intended: u64,
+/// Why the public listener has not passed a call on. The caller's own proxy cannot see that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Refusal {
+    DeniedRequest,
+    DeniedConnection,
+    /// The program has not accepted a TCP connection.
+    Program,
+    NotHttp,
 }
 
-/// The calls that the intentions have denied.
+impl Refusal {
+    /// `None` for a denial.
+    pub(super) const fn failure(self) -> Option<Failure> {
+        match self {
+            Self::DeniedRequest | Self::DeniedConnection => None,
+            Self::Program => Some(Failure::Response(Fault::Program)),
+            Self::NotHttp => Some(Failure::NotHttp),
+        }
+    }
+}
+
+/// The calls of one source that were refused for one reason.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RefusedCalls {
+    pub(super) calls: u64,
+    /// How many an intention that names the source has denied.
+    pub(super) intended: u64,
+    pub(super) last_at: Instant,
+}
+
+/// The calls that the public listener has not passed on.
 #[derive(Debug, Default)]
-pub(crate) struct Denials {
-    /// By source, and by whether they were connections.
-    pub(super) sources: BTreeMap<(String, bool), DeniedCalls>,
+pub(crate) struct Refusals {
+    pub(super) sources: BTreeMap<(String, Refusal), RefusedCalls>,
     pub(super) is_truncated: bool,
 }
 
-impl Denials {
-    pub(crate) fn count(&mut self, source: &str, is_connection: bool, is_intended: bool) {
-        self.add_source((source.to_owned(), is_connection), DeniedCalls { calls: 1, intended: is_intended.into() });
+impl Refusals {
+    pub(crate) fn count(&mut self, source: &str, refusal: Refusal, is_intended: bool) {
+        let refused = RefusedCalls { calls: 1, intended: is_intended.into(), last_at: clock::now() };
+        self.add_source((source.to_owned(), refusal), refused);
     }
 
-    pub(super) fn add(&mut self, other: &Self) {
-        self.is_truncated |= other.is_truncated;
-        for (key, denied) in &other.sources {
-            self.add_source(key.clone(), *denied);
+    pub(super) fn add(&mut self, later: &Self) {
+        self.is_truncated |= later.is_truncated;
+        for (key, refused) in &later.sources {
+            self.add_source(key.clone(), *refused);
         }
     }
 
-    fn add_source(&mut self, key: (String, bool), denied: DeniedCalls) {
-        if self.sources.len() >= DENIALS_MAX && !self.sources.contains_key(&key) {
+    fn add_source(&mut self, key: (String, Refusal), later: RefusedCalls) {
+        if let Some(sum) = self.sources.get_mut(&key) {
+            sum.calls += later.calls;
+            sum.intended += later.intended;
+            sum.last_at = later.last_at;
+        } else if self.sources.len() < REFUSALS_MAX {
+            self.sources.insert(key, later);
+        } else {
             self.is_truncated = true;
-            return;
         }
-        let sum = self.sources.entry(key).or_default();
-        sum.calls += denied.calls;
-        sum.intended += denied.intended;
     }
 }

@@ -8,7 +8,7 @@ mod calls;
 mod tests;
 mod window;
 
-pub(crate) use calls::{Calls, Denials, Failure};
+pub(crate) use calls::{Calls, Failure, Refusal, Refusals};
 
 use crate::proxy::Registry;
 use crate::settings::Settings;
@@ -41,7 +41,7 @@ pub(crate) async fn report(agent: &impl Agent, settings: &Settings, registry: &R
     loop {
         agent.sleep(next.since(agent.now())).await;
         let now = agent.now();
-        let mut period = Period::new(std::mem::take(&mut lock(&registry.denials)));
+        let mut period = Period::new(std::mem::take(&mut lock(&registry.refusals)));
         // In the mesh, the local service is no upstream.
         for upstream in registry.upstreams() {
             if upstream.is_in_mesh() == is_mesh && !upstream.options.is_passthrough {
@@ -53,8 +53,14 @@ pub(crate) async fn report(agent: &impl Agent, settings: &Settings, registry: &R
         // One empty report ends the last one before it expires.
         let is_idle = window.is_empty();
         if !(is_idle && was_idle) {
-            let body = window.report(&registry.service.load(), &id, is_mesh, interval);
-            match send(agent, &body).await {
+            let mut body = window.report(&registry.service.load(), &id, is_mesh, interval);
+            let mut result = send(agent, &body).await;
+            // During an upgrade, the leader may refuse the fields that it does not know.
+            if matches!(result, Err(ClientError::Status { status: 400, .. })) {
+                window::remove_new_fields(&mut body);
+                result = send(agent, &body).await;
+            }
+            match result {
                 Ok(given) => interval = given.clamp(INTERVAL, INTERVAL_MAX),
                 Err(error) => tracing::debug!("a report of traffic is dropped: {error}"),
             }

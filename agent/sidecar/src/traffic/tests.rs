@@ -28,8 +28,8 @@ fn fail(upstream: &Upstream) {
     });
 }
 
-fn report_at(window: &mut Window, second: u32, upstreams: &[Arc<Upstream>], denials: Denials) -> TrafficReport {
-    let mut period = Period::new(denials);
+fn report_at(window: &mut Window, second: u32, upstreams: &[Arc<Upstream>], refusals: Refusals) -> TrafficReport {
+    let mut period = Period::new(refusals);
     upstreams.iter().for_each(|upstream| period.collect(upstream));
     window.push(period, Instant(0) + Duration::from_secs(second.into()));
     let body = window.report("web", "web-1", false, INTERVAL).to_string().into();
@@ -43,7 +43,7 @@ fn a_failure_stays_for_a_minute_and_later_calls_show_the_recovery() {
     fail(&upstreams[0]);
     let mut seen = Vec::new();
     for second in (10..=80).step_by(10) {
-        let report = report_at(&mut window, second, &upstreams, Denials::default());
+        let report = report_at(&mut window, second, &upstreams, Refusals::default());
         let rows = report.targets.iter().map(|row| (row.calls, row.undelivered, row.recovered));
         seen.push((report.window_ms / 1000, Vec::from_iter(rows)));
         if second == 10 {
@@ -58,13 +58,30 @@ fn a_failure_stays_for_a_minute_and_later_calls_show_the_recovery() {
 }
 
 #[test]
+fn the_last_release_gets_only_the_fields_that_it_knows() {
+    let api = upstream("api", None);
+    fail(&api);
+    let mut refusals = Refusals::default();
+    refusals.count("web", Refusal::DeniedConnection, false);
+    refusals.count("web", Refusal::Program, false);
+    let mut window = Window::new(Instant(0));
+    let report = report_at(&mut window, 10, &[api], refusals);
+    assert_eq!(report.failed_connections[0].failure, traffic::PROGRAM_UNREACHABLE);
+
+    let mut body = window.report("web", "web-1", true, INTERVAL);
+    window::remove_new_fields(&mut body);
+    let sizes = [&body, &body["Targets"][0], &body["Denials"][0]].map(|object| object.as_object().unwrap().len());
+    assert_eq!(sizes, [8, 13, 4]);
+}
+
+#[test]
 fn an_abandoned_request_is_undelivered_and_a_failed_attempt_is_no_call() {
     let api = upstream("api", None);
     add_instance(&api);
     api.pick().unwrap().report(|_| Outcome::Failure(Fault::Connect));
     drop(api.pick().unwrap());
 
-    let report = report_at(&mut Window::new(Instant(0)), 10, &[api], Denials::default());
+    let report = report_at(&mut Window::new(Instant(0)), 10, &[api], Refusals::default());
     let row = &report.targets[0];
     assert_eq!((row.calls, row.undelivered), (1, 1));
     assert_eq!(
@@ -80,7 +97,7 @@ fn requested_names_share_a_row_until_they_have_had_an_instance() {
     upstreams[2].update(Listing::default());
     upstreams.iter().for_each(|upstream| fail(upstream));
 
-    let report = report_at(&mut Window::new(Instant(0)), 10, &upstreams, Denials::default());
+    let report = report_at(&mut Window::new(Instant(0)), 10, &upstreams, Refusals::default());
     assert_eq!(Vec::from_iter(report.targets.iter().map(|row| (&*row.service, row.calls))), [("", 2), ("api", 1)]);
 }
 
@@ -89,10 +106,10 @@ fn a_large_report_keeps_its_failing_rows_within_the_leaders_limits() {
     let upstreams = Vec::from_iter((0..300).map(|number| upstream(&format!("s{number}"), None)));
     upstreams.iter().for_each(|upstream| upstream.count_call(Calls::count_request));
     fail(&upstreams[299]);
-    let mut denials = Denials::default();
-    (0..80).for_each(|number| denials.count(&format!("c{number}"), false, false));
+    let mut refusals = Refusals::default();
+    (0..80).for_each(|number| refusals.count(&format!("c{number}"), Refusal::DeniedRequest, false));
 
-    let report = report_at(&mut Window::new(Instant(0)), 10, &upstreams, denials);
+    let report = report_at(&mut Window::new(Instant(0)), 10, &upstreams, refusals);
     assert_eq!((report.targets.len(), report.denials.len(), report.truncated), (200, 50, true));
     assert_eq!(report.targets[0].service, "s299");
 }

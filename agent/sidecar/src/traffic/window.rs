@@ -1,6 +1,6 @@
 //! The calls of about the last minute, and the report that describes them.
 
-use super::calls::{Calls, Denials};
+use super::calls::{Calls, Refusal, Refusals};
 use crate::balancer::Averages;
 use crate::upstream::Upstream;
 use lictor_base::time::Instant;
@@ -25,12 +25,12 @@ struct Target {
 /// What was counted between two reports.
 pub(super) struct Period {
     targets: BTreeMap<Target, (Calls, Vec<Averages>)>,
-    denials: Denials,
+    refusals: Refusals,
 }
 
 impl Period {
-    pub(super) const fn new(denials: Denials) -> Self {
-        Self { targets: BTreeMap::new(), denials }
+    pub(super) const fn new(refusals: Refusals) -> Self {
+        Self { targets: BTreeMap::new(), refusals }
     }
 
     /// Takes the upstream's counts.
@@ -69,6 +69,8 @@ struct Row<'a> {
     calls: Calls,
     /// Whether most calls were delivered in the last period that had any.
     has_recovered: bool,
+    /// The end of the last period in which a call has not failed.
+    last_success: Option<Instant>,
     instances: &'a [Averages],
 }
 
@@ -86,46 +88,60 @@ impl Window {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.periods.iter().all(|(period, _)| period.targets.is_empty() && period.denials.sources.is_empty())
+        self.periods.iter().all(|(period, _)| period.targets.is_empty() && period.refusals.sources.is_empty())
     }
 
     /// The body of a report.
     pub(super) fn report(&self, service: &str, id: &str, is_mesh: bool, interval: Duration) -> Value {
         let mut rows: BTreeMap<_, Row<'_>> = BTreeMap::new();
-        let mut denials = Denials::default();
-        for (period, _) in &self.periods {
-            denials.add(&period.denials);
+        let mut refusals = Refusals::default();
+        for (period, end) in &self.periods {
+            refusals.add(&period.refusals);
             for (target, (calls, instances)) in &period.targets {
                 let row = rows.entry(target).or_default();
                 row.calls.add(calls);
                 row.has_recovered = 2 * calls.undelivered.count < calls.total();
+                row.last_success = (calls.failures() < calls.total()).then_some(*end).or(row.last_success);
                 row.instances = instances;
             }
         }
 
+        let now = self.periods.back().map_or(self.start, |(_, end)| *end);
         let mut rows = Vec::from_iter(rows);
         rows.sort_by_key(|(_, row)| Reverse((row.calls.failures(), row.calls.total())));
-        let targets: Value = rows.iter().take(TARGETS_MAX).map(|(target, row)| row.to_json(target)).collect();
-        let sources = denials.sources.iter().map(|((source, is_connection), denied)| {
-            json!({"Source": source, "TCP": is_connection, "Calls": denied.calls, "Intended": denied.intended})
-        });
+        let targets: Value = rows.iter().take(TARGETS_MAX).map(|(target, row)| row.to_json(target, now)).collect();
 
-        let length = self.periods.back().map_or(Duration::ZERO, |(_, end)| end.since(self.start));
+        let mut denials = Vec::new();
+        let mut failed = Vec::new();
+        for ((source, refusal), refused) in &refusals.sources {
+            let mut row =
+                json!({"Source": source, "Calls": refused.calls, "FailureAgeMs": age_ms(refused.last_at, now)});
+            if let Some(failure) = refusal.failure() {
+                row["Failure"] = failure.to_string().into();
+                failed.push(row);
+            } else {
+                row["TCP"] = (*refusal == Refusal::DeniedConnection).into();
+                row["Intended"] = refused.intended.into();
+                denials.push(row);
+            }
+        }
+
         json!({
             "Service": service,
             "ID": id,
             "Mesh": is_mesh,
-            "WindowMs": saturated(length.as_millis()),
+            "WindowMs": saturated(now.since(self.start).as_millis()),
             "IntervalMs": saturated(interval.as_millis()),
             "Targets": targets,
-            "Denials": Value::from_iter(sources),
-            "Truncated": denials.is_truncated || rows.len() > TARGETS_MAX,
+            "Denials": denials,
+            "FailedConnections": failed,
+            "Truncated": refusals.is_truncated || rows.len() > TARGETS_MAX,
         })
     }
 }
 
 impl Row<'_> {
-    fn to_json(&self, target: &Target) -> Value {
+    fn to_json(&self, target: &Target, now: Instant) -> Value {
         let calls = &self.calls;
         let failure = calls.last_failure();
         let instances = self.instances.iter().map(|instance| {
@@ -141,6 +157,7 @@ impl Row<'_> {
             "Subset": target.subset,
             "Datacenter": target.datacenter,
             "TCP": calls.requests == 0 && calls.connections > 0,
+            "Plain": calls.has_plain,
             "Calls": calls.total(),
             "ClientErrors": calls.client_errors.count,
             "ServerErrors": calls.server_errors.count,
@@ -149,9 +166,31 @@ impl Row<'_> {
             "Latency": calls.latency.buckets,
             "LastFailure": failure.map(ToString::to_string),
             "FailedAt": failure.and_then(|failure| failure.address()).map(ToString::to_string),
+            "FailureAgeMs": calls.last_failure_at().map(|at| age_ms(at, now)),
+            "SuccessAgeMs": self.last_success.map(|at| age_ms(at, now)),
             "Instances": Value::from_iter(instances),
         })
     }
+}
+
+/// Leaves only the fields that a leader of release 0.4.0 accepts.
+pub(super) fn remove_new_fields(report: &mut Value) {
+    fn remove(object: &mut Value, names: &[&str]) {
+        if let Some(fields) = object.as_object_mut() {
+            fields.retain(|name, _| !names.contains(&name.as_str()));
+        }
+    }
+
+    remove(report, &["FailedConnections"]);
+    for list in ["Targets", "Denials"] {
+        for row in report[list].as_array_mut().into_iter().flatten() {
+            remove(row, &["Plain", "FailureAgeMs", "SuccessAgeMs"]);
+        }
+    }
+}
+
+fn age_ms(at: Instant, now: Instant) -> u32 {
+    saturated(now.since(at).as_millis())
 }
 
 fn saturated(number: u128) -> u32 {

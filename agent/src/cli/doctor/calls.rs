@@ -4,6 +4,7 @@ use super::report::{Finding, Report, cause_lines};
 use super::service::{Catalog, LISTED_MAX};
 use crate::cli::client::Client;
 use crate::cli::traffic;
+use lictor_api::http::traffic::{NOT_HTTP, PROGRAM_REMEDY, PROGRAM_UNREACHABLE};
 use lictor_api::http::wire::traffic::{WireFlow, WireTraffic};
 use lictor_catalog::mesh::Chain;
 use lictor_catalog::model::folded;
@@ -61,6 +62,7 @@ pub(super) fn examine_traffic(
     traffic.rows.retain(|flow| caller.is_some() || flow.failing);
     traffic.rows.sort_by_key(|flow| !flow.failing);
     traffic.rows.truncate(LISTED_MAX);
+    add_known_causes(&traffic.rows, report);
     if report.findings.is_empty() {
         report.findings.extend(failing_calls(&traffic.rows, caller));
     }
@@ -76,21 +78,47 @@ pub(super) fn examine_traffic(
     }
 }
 
-/// The finding for failures that nothing else explains. Without a caller, denials may well be intended.
+/// The findings for failures whose cause a proxy has seen.
+fn add_known_causes(flows: &[WireFlow], report: &mut Report) {
+    let cause = |failure: &str| {
+        let failing = flows.iter().filter(|flow| flow.failing && flow.last_failure == failure);
+        Some(cause_lines(failing.map(describe))).filter(|cause| !cause.is_empty())
+    };
+
+    // A failing check or a closed port already says that the program is down.
+    let is_explained = report.findings.iter().any(|finding| {
+        ["checks-failing", "port-closed"].contains(&&*finding.name) || finding.cause.contains(PROGRAM_UNREACHABLE)
+    });
+    if let Some(cause) = cause(PROGRAM_UNREACHABLE).filter(|_| !is_explained) {
+        report.add(Finding::warning("program-unreachable", "Program unreachable", cause, PROGRAM_REMEDY));
+    }
+
+    if let Some(cause) = cause(NOT_HTTP) {
+        let remedy = "The caller sends TLS or another protocol where a proxy expects HTTP. Set `Protocol = \"tcp\"` in the \
+                      service's service-defaults, which overrides the protocol in proxy-defaults. If the caller's sidecar \
+                      has -http-upstream for it, use -upstream.";
+        report.add(Finding::warning("wrong-protocol", "Wrong protocol", cause, remedy));
+    }
+}
+
+fn describe(flow: &WireFlow) -> String {
+    let source = if flow.from.is_empty() { &flow.from_node } else { &flow.from };
+    // Without the caller's report, its other calls are unknown.
+    let share = 100.0 * flow.rates.failure_share();
+    let extent = if flow.sidecars == 0 { String::new() } else { format!("{share:.0} % of the ") };
+    format!("{extent}calls from {source} to {}: {}", flow.to, flow.last_failure)
+}
+
+/// The finding for failures that nothing else explains. Without a caller, denials count only if `troubles` warns of them.
 fn failing_calls(flows: &[WireFlow], caller: Option<&str>) -> Option<Finding> {
     let is_denied = |flow: &WireFlow| flow.rates.denied > flow.rates.undelivered + flow.rates.server_errors;
-    let failing = flows.iter().filter(|flow| flow.failing && (caller.is_some() || !is_denied(flow)));
-    let lines = Vec::from_iter(failing.map(|flow| {
-        let source = if flow.from.is_empty() { &flow.from_node } else { &flow.from };
-        format!(
-            "{:.0} % of the calls from {source} to {}: {}",
-            100.0 * flow.rates.failure_share(),
-            flow.to,
-            flow.last_failure
-        )
-    }));
+    let mut failing =
+        flows.iter().filter(|flow| flow.failing && (caller.is_some() || flow.warning || !is_denied(flow)));
+    let lines = Vec::from_iter(failing.clone().map(describe));
+    let denial_remedy = "`lictor doctor -from=CALLER SERVICE` names the deciding intention.";
     let remedy = "`lictor traffic SERVICE` names the instances that fail most. Read their logs and that of the caller's \
-                  sidecar. Status 502 or 503 may come from a proxy or gateway that cannot reach its program.";
+                  sidecar. Status 502 or 503 may come from an Envoy that cannot reach its program.";
+    let remedy = if failing.all(is_denied) { denial_remedy } else { remedy };
     (!lines.is_empty()).then(|| Finding::warning("calls-failing", "Calls fail", cause_lines(lines), remedy))
 }
 

@@ -41,15 +41,25 @@ pub struct WireFlow {
     /// Whether the calls are connections, and no requests.
     #[serde(rename = "TCP")]
     pub tcp: bool,
-    /// How many of the caller's sidecars have reported. With 0, only the calls that the target has denied are known.
+    /// Whether a sidecar has sent some of the calls without the mesh's mutual TLS. No intention applies to those.
+    #[serde(default)]
+    pub plain: bool,
+    /// How many of the caller's sidecars have reported. With 0, only the calls that the target's proxies have denied or
+    /// could not serve are known.
     pub sidecars: usize,
     pub rates: CallRates,
-    /// Whether at least 1 % of the calls got 5xx, or were undelivered or denied.
+    /// Whether at least 1 % of the calls got 5xx, or were undelivered or denied, and the failures have not stopped.
     pub failing: bool,
+    /// Whether the row raises the warning `calls-undelivered`. Denials by an intention for this caller do not.
+    #[serde(default)]
+    pub warning: bool,
     /// The upper bound of the median's bucket, such as `5 ms`; empty without a response.
     pub p50: String,
     pub p99: String,
+    /// The last failure of the most frequent class.
     pub last_failure: String,
+    /// The time since the last reported failure of any class; null without one, or if a sidecar does not report it.
+    pub last_failure_age_ms: Option<u64>,
 }
 
 /// `[SUBSET.]SERVICE[@DATACENTER]`, without the parts that are empty.

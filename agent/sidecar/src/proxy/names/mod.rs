@@ -20,7 +20,7 @@ pub(super) mod tunnel;
 pub(crate) use next_hop::{NextHop, NextHops};
 pub(crate) use port::{Port, RegisteredPorts};
 pub(crate) use table::{Resolution, Resolutions};
-pub(crate) use target::{Name, TargetParser};
+pub(crate) use target::{Name, TargetParser, protocol};
 
 use super::BUFFERED_MAX;
 use super::connection::{self, Socket};
@@ -95,7 +95,8 @@ impl Names {
             let routing = Routing::ByName(Arc::clone(&router));
             connections.spawn(client, |client, owner| {
                 let client = Socket::new(Stream::plain(client), Bytes::new(), &owner);
-                connection::serve_socket(client, routing, buffers, owner)
+                // Without a request, there is no name under which the call could count.
+                connection::serve_socket(client, routing, buffers, owner, || {})
             });
         })
     }

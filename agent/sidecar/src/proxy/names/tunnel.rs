@@ -8,7 +8,7 @@ use crate::proxy::body::Body;
 use crate::proxy::connection::{self, Socket};
 use crate::proxy::connections::{Owner, Undelivered};
 use crate::proxy::forward::error_response;
-use crate::proxy::router::{Destination, Plan, Rejection, Routing};
+use crate::proxy::router::{Destination, Plan, Rejection, Routing, record_not_http};
 use crate::proxy::stream::Stream;
 use crate::proxy::{headers, tcp};
 use crate::settings::Protocol;
@@ -233,9 +233,16 @@ async fn serve(upgrade: OnUpgrade, router: Arc<NameRouter>, destination: Arc<dyn
     let undelivered = Undelivered::new(&owner, true);
     let Some(mut client) = Socket::upgraded(upgrade, &owner).await else { return };
     if destination.is_http() || timeout(DETECTION_TIMEOUT, detect(&mut client)).await == Ok(Protocol::Http) {
+        // Weak, since the name may leave the table while the tunnel is idle.
+        let preferred = destination.upstreams().first().map(Arc::downgrade).unwrap_or_default();
+        let on_not_http = move || {
+            if let Some(upstream) = preferred.upgrade() {
+                record_not_http(&upstream);
+            }
+        };
         drop((undelivered, destination));
         let buffers = Arc::clone(&router.names.buffers);
-        connection::serve_socket(client, Routing::ByName(router), buffers, owner).await;
+        connection::serve_socket(client, Routing::ByName(router), buffers, owner, on_not_http).await;
     } else if let Ok(instance) = connect(&*destination).await {
         drop((undelivered, destination));
         tcp::transfer(client.stream, client.unread, instance, &owner).await;

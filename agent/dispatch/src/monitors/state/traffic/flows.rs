@@ -1,9 +1,11 @@
-//! Adds up the reports of sidecars by caller and target, and moves the calls that proxies have denied to their callers.
+//! Adds up the reports of sidecars by caller and target, and moves the calls that proxies have refused to their callers.
 
 use super::StoredReport;
+use super::recency::Recency;
 use lictor_api::http::traffic::{TargetCalls, TrafficReport};
 use lictor_api::http::wire::traffic::{CallRates, target_name};
 use lictor_base::metrics::BOUNDS;
+use lictor_base::time::Instant;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -30,6 +32,8 @@ pub(crate) struct Flow {
     pub(crate) datacenter: String,
     pub(crate) is_tcp: bool,
     pub(crate) is_in_mesh: bool,
+    /// Whether a call was sent without the mesh's mutual TLS.
+    pub(crate) is_plain: bool,
     pub(crate) sidecars: usize,
     /// Whether one of the reports had too many rows.
     pub(crate) is_truncated: bool,
@@ -39,6 +43,9 @@ pub(crate) struct Flow {
     unrecovered: f64,
     /// The part of the denied rate that no intention for this caller explains.
     unintended: f64,
+    /// The number of those denied calls.
+    unintended_calls: u64,
+    recency: Recency,
     /// The rate in each bucket.
     latency: [f64; BOUNDS.len() + 1],
     pub(crate) last_failure: String,
@@ -75,13 +82,38 @@ impl Averages {
     }
 }
 
-/// What the proxies of one service have denied to one source.
+/// The calls of one source that the proxies of one service have refused for one reason.
 #[derive(Default)]
-struct Denials {
+struct Refusals {
     calls: u64,
     rate: f64,
+    /// The part of the rate that no intention for this source explains, and the number of those calls.
     unintended: f64,
+    unintended_calls: u64,
+    recency: Recency,
+    /// When the latest of the reports arrived.
+    received: Option<Instant>,
     is_truncated: bool,
+}
+
+impl Refusals {
+    fn add(&mut self, stored: &StoredReport, calls: u32, intended: u32, age_ms: Option<u32>) {
+        self.calls += u64::from(calls);
+        self.rate += f64::from(calls) / seconds(&stored.report);
+        self.unintended += f64::from(calls - intended) / seconds(&stored.report);
+        self.unintended_calls += u64::from(calls - intended);
+        self.recency.add_failure(stored, age_ms);
+        self.received = self.received.max(Some(stored.received));
+        self.is_truncated |= stored.report.truncated;
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Refusal<'a> {
+    DeniedRequests,
+    DeniedConnections,
+    /// With the reported failure.
+    FailedConnections(&'a str),
 }
 
 impl Flow {
@@ -96,12 +128,15 @@ impl Flow {
             datacenter: datacenter.to_owned(),
             is_tcp: true,
             is_in_mesh: false,
+            is_plain: false,
             sidecars: 0,
             is_truncated: false,
             calls: 0,
             rates: CallRates::default(),
             unrecovered: 0.0,
             unintended: 0.0,
+            unintended_calls: 0,
+            recency: Recency::default(),
             latency: Default::default(),
             last_failure: String::new(),
             failed_at: String::new(),
@@ -118,7 +153,8 @@ impl Flow {
         (source, &self.service, &self.subset, &self.datacenter)
     }
 
-    fn add(&mut self, report: &TrafficReport, target: &TargetCalls) {
+    fn add(&mut self, stored: &StoredReport, target: &TargetCalls) {
+        let report = &stored.report;
         let rate = |count: u32| f64::from(count) / seconds(report);
         let rates = CallRates {
             ok: rate(target.calls - target.client_errors - target.server_errors - target.undelivered),
@@ -130,6 +166,7 @@ impl Flow {
 
         self.sidecars += 1;
         self.is_in_mesh |= report.mesh;
+        self.is_plain |= target.plain || !report.mesh;
         self.is_truncated |= report.truncated;
         self.is_tcp &= target.tcp;
         self.calls += u64::from(target.calls);
@@ -139,6 +176,12 @@ impl Flow {
             *sum += rate(*count);
         }
 
+        self.recency.add_success(target.success_age_ms.map(|age| stored.time_of(age)));
+        if target.server_errors > 0 || target.undelivered > 0 {
+            self.recency.add_failure(stored, target.failure_age_ms);
+        } else {
+            self.recency.add_client_error(stored, target.failure_age_ms);
+        }
         let weight = (rates.undelivered + rates.server_errors, rates.client_errors);
         if weight > self.failure_weight {
             self.failure_weight = weight;
@@ -161,23 +204,39 @@ impl Flow {
         }
     }
 
-    /// The rate in which the caller has counted denials. A denied request gets 403. A denied connection is accepted
-    /// and then closed, which fails a request on it.
-    const fn apparent_rate(&mut self, are_connections: bool) -> &mut f64 {
-        match (are_connections, self.is_tcp) {
-            (true, false) => &mut self.rates.undelivered,
-            (false, false) => &mut self.rates.client_errors,
-            (_, true) => &mut self.rates.ok,
+    /// The rate in which the caller has counted refused calls. A denied request gets 403. A refused connection is
+    /// accepted and then closed, which fails a request on it.
+    const fn apparent_rate(&mut self, refusal: Refusal<'_>) -> &mut f64 {
+        match refusal {
+            _ if self.is_tcp => &mut self.rates.ok,
+            Refusal::DeniedRequests => &mut self.rates.client_errors,
+            Refusal::DeniedConnections | Refusal::FailedConnections(_) => &mut self.rates.undelivered,
         }
     }
 
-    fn deny(&mut self, rate: f64, denials: &Denials) {
-        self.rates.denied += rate;
-        self.unintended += rate * (denials.unintended / denials.rate);
+    /// `rate`: this flow's part of the refusals.
+    fn refuse(&mut self, rate: f64, refusal: Refusal<'_>, refusals: &Refusals) {
         self.unrecovered = self.unrecovered.min(self.rates.undelivered);
-        self.is_truncated |= denials.is_truncated;
-        if rate > 0.0 && self.rates.denied >= self.rates.undelivered.max(self.rates.server_errors) {
-            DENIED.clone_into(&mut self.last_failure);
+        self.is_truncated |= refusals.is_truncated;
+        if rate <= 0.0 {
+            return;
+        }
+
+        self.recency.add(refusals.recency);
+        let rates = &mut self.rates;
+        let (failure, is_main) = if let Refusal::FailedConnections(failure) = refusal {
+            let is_main = rate >= rates.undelivered.max(rates.server_errors).max(rates.denied);
+            rates.undelivered += rate;
+            self.unrecovered += rate;
+            (failure, is_main)
+        } else {
+            rates.denied += rate;
+            self.unintended += rate * (refusals.unintended / refusals.rate);
+            self.unintended_calls += refusals.unintended_calls;
+            (DENIED, rates.denied >= rates.undelivered.max(rates.server_errors))
+        };
+        if is_main {
+            failure.clone_into(&mut self.last_failure);
             self.failed_at.clear();
         }
     }
@@ -187,9 +246,22 @@ impl Flow {
         if service.is_empty() { "(unknown names)".to_owned() } else { target_name(subset, service, datacenter) }
     }
 
+    pub(crate) fn last_failure_at(&self) -> Option<Instant> {
+        self.recency.last_failure()
+    }
+
+    pub(crate) fn have_failures_stopped(&self) -> bool {
+        self.recency.have_failures_stopped(self.rates.server_errors + self.rates.undelivered + self.rates.denied)
+    }
+
     /// Whether at least half of enough calls were undelivered, or denied unintentionally.
     pub(crate) fn is_mostly_undelivered(&self) -> bool {
         self.calls >= CALLS_MIN && 2.0 * (self.unrecovered + self.unintended) >= self.rates.total()
+    }
+
+    /// Whether enough calls were denied unintentionally, and no other failure is more frequent.
+    pub(crate) fn is_denied(&self) -> bool {
+        self.unintended_calls >= CALLS_MIN && self.last_failure == DENIED
     }
 
     /// The upper bound of the bucket that has this quantile, as text; empty without a response.
@@ -227,15 +299,15 @@ pub(crate) fn add_up(reports: &[Arc<StoredReport>]) -> Vec<Flow> {
     rows.sort_by_key(key);
 
     let groups = rows.chunk_by(|row, next| key(row) == key(next));
-    let denials = add_up_denials(reports);
-    let mut flows = Vec::with_capacity(groups.clone().count() + denials.len());
+    let refusals = add_up_refusals(reports);
+    let mut flows = Vec::with_capacity(groups.clone().count() + refusals.len());
     for group in groups {
         let mut flow = Flow::new(key(&group[0]));
-        group.iter().for_each(|(stored, target)| flow.add(&stored.report, target));
+        group.iter().for_each(|(stored, target)| flow.add(stored, target));
         flow.instances.shrink_to_fit();
         flows.push(flow);
     }
-    move_denials(denials, &mut flows);
+    move_refusals(refusals, &mut flows);
 
     flows.sort_unstable_by(|flow, other| {
         let by_failures = other.rates.failure_share().total_cmp(&flow.rates.failure_share());
@@ -245,31 +317,35 @@ pub(crate) fn add_up(reports: &[Arc<StoredReport>]) -> Vec<Flow> {
     flows
 }
 
-/// By source and service, and by whether they are connections.
-type DenialSums<'a> = BTreeMap<(&'a str, &'a str, bool), Denials>;
+/// By source and service, and by reason.
+type RefusalSums<'a> = BTreeMap<(&'a str, &'a str, Refusal<'a>), Refusals>;
 
-fn add_up_denials(reports: &[Arc<StoredReport>]) -> DenialSums<'_> {
-    let mut sums = DenialSums::new();
-    for report in reports.iter().map(|stored| &stored.report) {
+fn add_up_refusals(reports: &[Arc<StoredReport>]) -> RefusalSums<'_> {
+    let mut sums = RefusalSums::new();
+    for stored in reports {
+        let report = &stored.report;
         for denial in &report.denials {
-            let sum = sums.entry((&denial.source, &report.service, denial.tcp)).or_default();
-            sum.calls += u64::from(denial.calls);
-            sum.rate += f64::from(denial.calls) / seconds(report);
-            sum.unintended += f64::from(denial.calls - denial.intended) / seconds(report);
-            sum.is_truncated |= report.truncated;
+            let refusal = if denial.tcp { Refusal::DeniedConnections } else { Refusal::DeniedRequests };
+            let sum = sums.entry((&denial.source, &report.service, refusal)).or_default();
+            sum.add(stored, denial.calls, denial.intended, denial.failure_age_ms);
+        }
+        for failed in &report.failed_connections {
+            let refusal = Refusal::FailedConnections(&failed.failure);
+            let sum = sums.entry((&failed.source, &report.service, refusal)).or_default();
+            sum.add(stored, failed.calls, 0, Some(failed.failure_age_ms));
         }
     }
     sums
 }
 
 /// `flows` are sorted by their keys. Those of callers that have not reported are appended.
-fn move_denials(sums: DenialSums<'_>, flows: &mut Vec<Flow>) {
+fn move_refusals(sums: RefusalSums<'_>, flows: &mut Vec<Flow>) {
     let reported = flows.len();
-    for ((source, service, are_connections), denials) in sums {
+    for ((source, service, refusal), refusals) in sums {
         let first = (Source::Service(source), service, "", "");
         let start = flows[..reported].partition_point(|flow| flow.key() < first);
         let is_of_pair = |flow: &&mut Flow| flow.key().0 == first.0 && flow.service == service;
-        if attribute(&denials, are_connections, flows[start..reported].iter_mut().take_while(is_of_pair)) {
+        if attribute(&refusals, refusal, flows[start..reported].iter_mut().take_while(is_of_pair)) {
             continue;
         }
 
@@ -280,23 +356,25 @@ fn move_denials(sums: DenialSums<'_>, flows: &mut Vec<Flow>) {
             Some(position) => &mut flows[position],
             None => flows.push_mut(Flow::new(first)),
         };
-        flow.is_tcp &= are_connections;
-        flow.calls += denials.calls;
-        flow.deny(denials.rate, &denials);
+        flow.is_tcp &= refusal != Refusal::DeniedRequests;
+        flow.calls += refusals.calls;
+        // This caller's successes are unknown, so a pause in the refusals is enough to end them.
+        flow.recency.add_success(refusals.received);
+        flow.refuse(refusals.rate, refusal, &refusals);
     }
 }
 
-/// Spreads denials over the caller's flows to the service, since a proxy does not know its subset. Returns whether
+/// Spreads refusals over the caller's flows to the service, since a proxy does not know its subset. Returns whether
 /// the caller has reported any such flow.
-fn attribute<'a>(denials: &Denials, are_connections: bool, flows: impl Iterator<Item = &'a mut Flow>) -> bool {
+fn attribute<'a>(refusals: &Refusals, refusal: Refusal<'_>, flows: impl Iterator<Item = &'a mut Flow>) -> bool {
     let mut flows = Vec::from_iter(flows.filter(|flow| flow.is_in_mesh && flow.datacenter.is_empty()));
-    let total: f64 = flows.iter_mut().map(|flow| *flow.apparent_rate(are_connections)).sum();
-    let share = (denials.rate / total).min(1.0);
+    let total: f64 = flows.iter_mut().map(|flow| *flow.apparent_rate(refusal)).sum();
+    let share = (refusals.rate / total).min(1.0);
     for flow in &mut flows {
-        let apparent = flow.apparent_rate(are_connections);
-        let denied = *apparent * share;
-        *apparent -= denied;
-        flow.deny(denied, denials);
+        let apparent = flow.apparent_rate(refusal);
+        let refused = *apparent * share;
+        *apparent -= refused;
+        flow.refuse(refused, refusal, refusals);
     }
     !flows.is_empty()
 }

@@ -3,6 +3,7 @@
 //! Each report covers its sidecar's whole window, so a lost one needs no repair, and a new leader needs no history.
 
 mod flows;
+mod recency;
 #[cfg(test)]
 mod tests;
 
@@ -40,12 +41,23 @@ pub(crate) struct TooManyRows;
 pub(crate) struct StoredReport {
     node: Arc<str>,
     report: TrafficReport,
-    expiry: Instant,
+    received: Instant,
+    /// Until the next report.
+    interval: Duration,
 }
 
 impl StoredReport {
     const fn rows(&self) -> usize {
-        1 + self.report.targets.len() + self.report.denials.len()
+        1 + self.report.targets.len() + self.report.denials.len() + self.report.failed_connections.len()
+    }
+
+    fn expiry(&self) -> Instant {
+        self.received + self.interval * REPORT_LIFETIME
+    }
+
+    /// The time of an event whose age the report gives.
+    fn time_of(&self, age_ms: u32) -> Instant {
+        self.received - Duration::from_millis(age_ms.into())
     }
 }
 
@@ -95,7 +107,7 @@ impl TrafficTable {
 
         self.next_sweep = Some(now + SWEEP_INTERVAL);
         self.accounts.retain(|_, account| {
-            let expired = account.reports.extract_if(.., |_, stored| stored.expiry <= now);
+            let expired = account.reports.extract_if(.., |_, stored| stored.expiry() <= now);
             let rows: usize = expired.map(|(_, stored)| stored.rows()).sum();
             account.rows -= rows;
             self.rows -= rows;
@@ -115,7 +127,7 @@ impl TrafficTable {
         let sidecars = self.accounts.get(&token).map_or(0, |account| account.reports.len());
         let seconds = self.token_rate.map_or(0.0, |rate| sidecars as f64 / rate);
         let mut interval = Duration::from_secs_f64(seconds).clamp(INTERVAL, INTERVAL_MAX);
-        let is_empty = report.targets.is_empty() && report.denials.is_empty();
+        let is_empty = report.targets.is_empty() && report.denials.is_empty() && report.failed_connections.is_empty();
         if self.is_early(now) && !is_empty {
             // The table does not show the size of the fleet yet.
             interval = interval.max(Duration::from_millis(report.interval_ms.into()).min(INTERVAL_MAX));
@@ -128,7 +140,7 @@ impl TrafficTable {
             return Ok(INTERVAL);
         }
 
-        let stored = StoredReport { node, report, expiry: now + interval * REPORT_LIFETIME };
+        let stored = StoredReport { node, report, received: now, interval };
         self.make_room(token, &stored)?;
         let account = self.accounts.entry(token).or_default();
         account.rows += stored.rows();
@@ -154,7 +166,7 @@ impl TrafficTable {
                 .filter(|(_, account)| account.rows > own)
                 .and_then(|(token, account)| Some((*token, account.reports.keys().next()?.clone())));
             let evicted = victim.and_then(|(token, sidecar)| self.remove(token, &sidecar));
-            self.overflow_end = self.overflow_end.max(Some(evicted.as_deref().unwrap_or(new).expiry));
+            self.overflow_end = self.overflow_end.max(Some(evicted.as_deref().unwrap_or(new).expiry()));
             evicted.ok_or(TooManyRows)?;
         }
         Ok(())

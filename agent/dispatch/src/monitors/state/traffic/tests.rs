@@ -1,7 +1,7 @@
 //! The table and its sums, with the time passed in.
 
 use super::*;
-use lictor_api::http::traffic::{DeniedCalls, InstanceAverages, TargetCalls};
+use lictor_api::http::traffic::{DeniedCalls, FailedConnections, InstanceAverages, TargetCalls};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -29,7 +29,7 @@ fn report(service: &str, id: usize, targets: Vec<TargetCalls>) -> TrafficReport 
 }
 
 fn denials(tcp: bool, calls: u32, intended: u32) -> TrafficReport {
-    let denials = vec![DeniedCalls { source: "web".to_owned(), tcp, calls, intended }];
+    let denials = vec![DeniedCalls { source: "web".to_owned(), tcp, calls, intended, failure_age_ms: None }];
     TrafficReport { denials, ..report("api", 0, Vec::new()) }
 }
 
@@ -91,6 +91,35 @@ fn denials_replace_what_the_caller_has_taken_them_for() {
     let broken = report("web", 1, vec![TargetCalls { undelivered: 20, ..calls("", 20) }]);
     check([broken, denials(true, 30, 30)], &["api [0.0, 0.0, 0.0, 0.0, 2.0]"]);
     check([denials(false, 20, 0)], &["api [0.0, 0.0, 0.0, 0.0, 2.0] !"]);
+}
+
+#[test]
+fn connections_that_fail_at_the_target_are_undelivered() {
+    let failed = || {
+        let failure = "unreachable".to_owned();
+        let row = FailedConnections { source: "web".to_owned(), failure, calls: 15, failure_age_ms: 0 };
+        TrafficReport { failed_connections: vec![row], ..report("api", 0, Vec::new()) }
+    };
+    let connections = report("web", 1, vec![TargetCalls { tcp: true, ..calls("", 20) }]);
+    check([connections, failed()], &["api [0.5, 0.0, 0.0, 1.5, 0.0] !"]);
+    check([failed()], &["api [0.0, 0.0, 0.0, 1.5, 0.0] !"]);
+}
+
+#[test]
+fn failures_have_stopped_once_calls_have_succeeded_for_longer_than_their_usual_gap() {
+    let have_stopped = |server_errors, failure_age: Option<u32>, success_age: Option<u32>| {
+        let [failure_age_ms, success_age_ms] = [failure_age, success_age].map(|age| age.map(|age| age * 1000));
+        let target = TargetCalls { server_errors, failure_age_ms, success_age_ms, ..calls("", 600) };
+        let mut table = table();
+        send(&mut table, 1, TrafficReport { window_ms: 60_000, ..report("web", 1, vec![target]) }, at(100));
+        add_up(&table.begin_summary(at(100)).1)[0].have_failures_stopped()
+    };
+
+    assert!(have_stopped(300, Some(12), Some(0)));
+    assert!(!have_stopped(300, Some(10), Some(0)), "the next report is not due");
+    assert!(!have_stopped(6, Some(30), Some(0)), "rare failures have such gaps");
+    assert!(!have_stopped(300, Some(40), Some(35)), "the calls have stopped too");
+    assert!(!have_stopped(300, None, Some(0)), "the age is unknown");
 }
 
 #[test]

@@ -1,0 +1,54 @@
+//! When the calls of a flow last failed and succeeded, and whether the failures have stopped.
+
+use super::StoredReport;
+use lictor_base::time::Instant;
+use std::time::Duration;
+
+/// Failures have stopped once so many more would have occurred at their mean rate. Rare ones thus need a longer pause.
+const MISSED_FAILURES: f64 = 3.0;
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Recency {
+    /// Of a call that got 5xx, or was undelivered or denied.
+    failure: Option<Instant>,
+    client_error: Option<Instant>,
+    success: Option<Instant>,
+    /// Whether a sidecar has reported failures without their age.
+    is_unknown: bool,
+    /// The longest interval of the reports.
+    interval: Duration,
+}
+
+impl Recency {
+    pub(super) fn add_failure(&mut self, stored: &StoredReport, age_ms: Option<u32>) {
+        self.failure = self.failure.max(age_ms.map(|age| stored.time_of(age)));
+        self.is_unknown |= age_ms.is_none();
+        self.interval = self.interval.max(stored.interval);
+    }
+
+    pub(super) fn add_client_error(&mut self, stored: &StoredReport, age_ms: Option<u32>) {
+        self.client_error = self.client_error.max(age_ms.map(|age| stored.time_of(age)));
+    }
+
+    pub(super) fn add_success(&mut self, at: Option<Instant>) {
+        self.success = self.success.max(at);
+    }
+
+    pub(super) fn add(&mut self, other: Self) {
+        self.failure = self.failure.max(other.failure);
+        self.is_unknown |= other.is_unknown;
+        self.interval = self.interval.max(other.interval);
+    }
+
+    pub(super) fn last_failure(&self) -> Option<Instant> {
+        self.failure.or(self.client_error).filter(|_| !self.is_unknown)
+    }
+
+    /// `rate`: the failures in a second. The next report of the failing sidecar must have been due, since the successes
+    /// may be those of another one. Sidecars vary their interval by a tenth.
+    pub(super) fn have_failures_stopped(&self, rate: f64) -> bool {
+        let Some((failure, success)) = self.failure.zip(self.success) else { return false };
+        let pause = success.since(failure + self.interval * 11 / 10);
+        !self.is_unknown && pause.as_secs_f64() * rate >= MISSED_FAILURES
+    }
+}
