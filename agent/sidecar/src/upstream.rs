@@ -520,6 +520,7 @@ impl Lease {
         let report = if is_first { Balancer::report } else { Balancer::report_end };
         let ejected = report(&mut state.balancer, now, self.id, outcome);
         state.counters.record(outcome, is_first.then_some(waited), ejected);
+        state.calls.has_plain |= is_first && !self.endpoint.has_tls();
         match outcome {
             _ if !is_first => {}
             // No response follows that would count this call.

@@ -135,4 +135,12 @@ impl Router for Outbound {
     fn route(&self, head: &mut request::Parts) -> Result<Plan, Rejection> {
         self.config.load().route(head)
     }
+
+    fn record_not_http(&self) {
+        let config = self.config.load();
+        let default_route = config.table.connect().and_then(|destination| config.targets_of(destination).next());
+        if let Some(target) = default_route.or_else(|| config.targets.first()) {
+            proxy::record_not_http(target);
+        }
+    }
 }

@@ -202,6 +202,10 @@ impl Endpoint {
         }
     }
 
+    pub(crate) fn has_tls(&self) -> bool {
+        self.connector.tls.is_some()
+    }
+
     /// Whether it has been drained or replaced for `-removal-timeout`. An instance that has returned has a new endpoint, and in the
     /// mesh also its upstream may be new.
     pub(super) fn is_overdue(&self, upstreams: &[Arc<Upstream>], now: Instant) -> bool {
