@@ -1,7 +1,7 @@
 //! The leader's responses about the reports of callers.
 
 use super::leader::is_live;
-use super::state::{Reporter, Tally};
+use super::state::{Reporter, Suspect, Tally};
 use crate::admission::accessor;
 use crate::forward::RequestContext;
 use crate::host::{Attempt, Host};
@@ -10,7 +10,8 @@ use lictor_api::acl::Caller;
 use lictor_api::call::{Call, Reply};
 use lictor_api::http::acl::{FILTERED, denied};
 use lictor_api::http::route::Permission;
-use lictor_api::http::wire::WireTrouble;
+use lictor_api::http::traffic::PROGRAM_REMEDY;
+use lictor_api::http::wire::{WireTrouble, argument};
 use lictor_api::http::{self, reports};
 use lictor_base::time::Instant;
 use lictor_catalog::acl::{Access, RecordingAuthorizer, Resource};
@@ -96,7 +97,7 @@ fn failing_instances(
     };
 
     let mut sizes = BTreeMap::new();
-    let trouble = |(target, description): (&Target, String)| {
+    let mut trouble = |target: &Target, description: String| {
         let check = target.check();
         let name = check.service_name.folded();
         let size = *sizes.entry(name.clone()).or_insert_with(|| {
@@ -108,7 +109,10 @@ fn failing_instances(
     };
 
     let mut failures = tally.callers.failures(is_selected, now);
-    let mut troubles = Vec::from_iter(failures.by_ref().take(LISTED_MAX).filter_map(trouble));
+    let listed = failures.by_ref().take(LISTED_MAX);
+    let mut troubles = Vec::from_iter(listed.filter_map(|(target, description, suspect)| {
+        trouble(target, description).map(|trouble| with_remedy(trouble, suspect))
+    }));
     troubles.sort_by(|trouble, other| (&trouble.service, &trouble.instances).cmp(&(&other.service, &other.instances)));
 
     if failures.next().is_some() {
@@ -117,4 +121,18 @@ fn failing_instances(
         troubles.push(WireTrouble::of_visibility("more-reports", "Reports incomplete", output, remedy));
     }
     troubles
+}
+
+/// The usual remedy takes the instance out. That needs others that serve its callers, or it could empty a subset.
+fn with_remedy(trouble: WireTrouble, suspect: Suspect) -> WireTrouble {
+    let remedy = match suspect {
+        Suspect::Instance => return trouble,
+        Suspect::Program => PROGRAM_REMEDY.to_owned(),
+        Suspect::Unknown => format!(
+            "The fault may lie in its version, in the network, or in a service that it calls. `lictor traffic -from={}` \
+             shows whether its own calls fail, and `lictor check votes` what each caller sees.",
+            argument(&trouble.service)
+        ),
+    };
+    WireTrouble { remedy, ..trouble }
 }

@@ -4,6 +4,7 @@ use super::poll::{Choice, majority, vote_ttl};
 use super::tally::VERDICTS_MAX;
 use lictor_api::acl::Permissions;
 use lictor_api::http::reports::{CallerReport, InstanceResults};
+use lictor_api::http::traffic::PROGRAM_UNREACHABLE;
 use lictor_api::http::wire::votes::{WireMonitoredCheck, WireVote};
 use lictor_base::time::Instant;
 use lictor_catalog::acl::{Access, Resource};
@@ -63,6 +64,41 @@ struct ReportedInstance {
     obstacle: &'static str,
 }
 
+/// How the other instances in a caller's report serve it, from the worst to the best.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Comparison {
+    /// The report has no other instance.
+    Missing,
+    Failing,
+    /// They serve it only on its own node.
+    Local,
+    Served,
+}
+
+impl Comparison {
+    /// Why the failures of callers do not count, if this is the best that one of them reports.
+    const fn obstacle(self) -> Option<&'static str> {
+        match self {
+            Self::Missing => {
+                Some("these callers report no other instance of the same subset or tag to compare it with")
+            }
+            Self::Failing => Some("these callers report no other instances at which 95 % of their requests succeed"),
+            Self::Local => Some("these callers report success only at instances on their own nodes"),
+            Self::Served => None,
+        }
+    }
+}
+
+/// Where the reports place the fault of an instance that fails for its callers.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Suspect {
+    /// Other instances serve the same callers.
+    Instance,
+    /// Its proxy cannot reach it.
+    Program,
+    Unknown,
+}
+
 /// What the callers on one node have reported of an instance.
 #[derive(Debug)]
 struct CallerVote {
@@ -70,8 +106,7 @@ struct CallerVote {
     text: String,
     /// Whether the service lists the caller among its reporters.
     is_listed: bool,
-    /// Whether other instances serve the caller.
-    is_served: bool,
+    others: Comparison,
     /// The accessor of the token that the vote is charged to.
     token: Option<Uuid>,
     received: Instant,
@@ -85,7 +120,7 @@ impl CallerVote {
             Choice::Unlisted
         } else if !self.has_failed {
             Choice::Status(Status::Passing)
-        } else if self.is_served {
+        } else if self.others == Comparison::Served {
             Choice::Status(Status::Critical)
         } else {
             Choice::Ignored
@@ -142,9 +177,20 @@ impl Callers {
         let is_served_remotely =
             is_served(reported.iter().filter(|(instance, _)| !is_local(instance)).map(|(_, results)| *results));
         let is_served_anywhere = is_served(reported.iter().map(|(_, results)| *results));
+        let compare = |instance: &Service| {
+            if is_served_remotely || (is_served_anywhere && is_local(instance)) {
+                Comparison::Served
+            } else if is_served_anywhere {
+                Comparison::Local
+            } else if reported.len() > 1 {
+                Comparison::Failing
+            } else {
+                Comparison::Missing
+            }
+        };
 
         let has_spare_room = self.make_room(reporter.token)? < VOTES_MAX / 2;
-        for (instance, results) in reported {
+        for &(instance, results) in &reported {
             let Some(target) = store.caller_target(instance) else { continue };
             // A passing vote matters only once another is critical.
             let matters = results.has_failed()
@@ -161,7 +207,7 @@ impl Callers {
                 has_failed: results.has_failed(),
                 text: summary(results),
                 is_listed,
-                is_served: if is_local(instance) { is_served_anywhere } else { is_served_remotely },
+                others: compare(instance),
                 token: reporter.token,
                 received: now,
             };
@@ -281,7 +327,7 @@ impl Callers {
         &self,
         is_selected: impl Fn(&Target) -> bool,
         now: Instant,
-    ) -> impl Iterator<Item = (&Target, String)> {
+    ) -> impl Iterator<Item = (&Target, String, Suspect)> {
         let mut services = BTreeSet::new();
         let listed = self.instances.values().filter(move |instance| {
             let target = &instance.target;
@@ -301,7 +347,7 @@ impl Callers {
                 _ if instance.obstacle.is_empty() => failures(),
                 _ => format!("{}; it stays, as {}", failures(), instance.obstacle),
             };
-            (&instance.target, description)
+            (&instance.target, description, instance.suspect())
         })
     }
 }
@@ -325,7 +371,23 @@ impl ReportedInstance {
     }
 
     fn fails_a_served_caller(&self) -> bool {
-        self.votes.values().any(|vote| vote.is_served && vote.has_failed)
+        self.comparison() == Comparison::Served
+    }
+
+    /// The best among the callers for which it fails.
+    fn comparison(&self) -> Comparison {
+        let failures = self.votes.values().filter(|vote| vote.has_failed);
+        failures.map(|vote| vote.others).max().unwrap_or(Comparison::Missing)
+    }
+
+    fn suspect(&self) -> Suspect {
+        if self.votes.values().any(|vote| vote.has_failed && vote.text.starts_with(PROGRAM_UNREACHABLE)) {
+            Suspect::Program
+        } else if self.is_removed || self.fails_a_served_caller() {
+            Suspect::Instance
+        } else {
+            Suspect::Unknown
+        }
     }
 
     /// Follows the catalog, and returns whether anything is left to remember.
@@ -380,8 +442,8 @@ impl ReportedInstance {
         let counted = self.votes.values().filter(|vote| matches!(vote.choice(now), Choice::Status(_)));
         let voters = counted.clone().count();
         let choice = majority(counted.clone().map(|vote| vote.choice(now)));
-        let obstacle = if !self.fails_a_served_caller() {
-            "these callers succeed at no other instance"
+        let obstacle = if let Some(obstacle) = self.comparison().obstacle() {
+            obstacle
         } else if store.reporters_of(instance).next().is_none() {
             "the service has no lictor-reporters"
         } else if !self.votes.values().any(|vote| vote.is_listed) {
