@@ -3,6 +3,7 @@
 mod calls;
 mod commands;
 mod envoy;
+mod failures;
 mod intentions;
 mod names;
 mod outages;
