@@ -70,7 +70,7 @@ enum Comparison {
     /// The report has no other instance.
     Missing,
     Failing,
-    /// They serve it only on its own node.
+    /// Only instances on its own node serve it.
     Local,
     Served,
 }
@@ -94,7 +94,7 @@ impl Comparison {
 pub(crate) enum Suspect {
     /// Other instances serve the same callers.
     Instance,
-    /// Its proxy cannot reach it.
+    /// The proxy cannot reach the program.
     Program,
     Unknown,
 }

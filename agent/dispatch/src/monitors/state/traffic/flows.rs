@@ -43,8 +43,8 @@ pub(crate) struct Flow {
     unrecovered: f64,
     /// The part of the denied rate that no intention for this caller explains.
     unintended: f64,
-    /// The number of those denied calls.
-    unintended_calls: u64,
+    /// Whether those denied calls are enough for a warning.
+    has_many_unintended: bool,
     recency: Recency,
     /// The rate in each bucket.
     latency: [f64; BOUNDS.len() + 1],
@@ -112,7 +112,7 @@ impl Refusals {
 enum Refusal<'a> {
     DeniedRequests,
     DeniedConnections,
-    /// With the reported failure.
+    /// The text is the reported failure.
     FailedConnections(&'a str),
 }
 
@@ -135,7 +135,7 @@ impl Flow {
             rates: CallRates::default(),
             unrecovered: 0.0,
             unintended: 0.0,
-            unintended_calls: 0,
+            has_many_unintended: false,
             recency: Recency::default(),
             latency: Default::default(),
             last_failure: String::new(),
@@ -232,7 +232,7 @@ impl Flow {
         } else {
             rates.denied += rate;
             self.unintended += rate * (refusals.unintended / refusals.rate);
-            self.unintended_calls += refusals.unintended_calls;
+            self.has_many_unintended |= refusals.unintended_calls >= CALLS_MIN;
             (DENIED, rates.denied >= rates.undelivered.max(rates.server_errors))
         };
         if is_main {
@@ -261,7 +261,7 @@ impl Flow {
 
     /// Whether enough calls were denied unintentionally, and no other failure is more frequent.
     pub(crate) fn is_denied(&self) -> bool {
-        self.unintended_calls >= CALLS_MIN && self.last_failure == DENIED
+        self.has_many_unintended && self.last_failure == DENIED
     }
 
     /// The upper bound of the bucket that has this quantile, as text; empty without a response.

@@ -42,7 +42,7 @@ pub(crate) struct StoredReport {
     node: Arc<str>,
     report: TrafficReport,
     received: Instant,
-    /// Until the next report.
+    /// The time until the next report.
     interval: Duration,
 }
 

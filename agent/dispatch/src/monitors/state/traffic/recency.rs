@@ -9,21 +9,21 @@ const MISSED_FAILURES: f64 = 3.0;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Recency {
-    /// Of a call that got 5xx, or was undelivered or denied.
+    /// When a call last got 5xx, or was undelivered or denied.
     failure: Option<Instant>,
     client_error: Option<Instant>,
     success: Option<Instant>,
     /// Whether a sidecar has reported failures without their age.
     is_unknown: bool,
     /// The longest interval of the reports.
-    interval: Duration,
+    interval_ms: u32,
 }
 
 impl Recency {
     pub(super) fn add_failure(&mut self, stored: &StoredReport, age_ms: Option<u32>) {
         self.failure = self.failure.max(age_ms.map(|age| stored.time_of(age)));
         self.is_unknown |= age_ms.is_none();
-        self.interval = self.interval.max(stored.interval);
+        self.interval_ms = self.interval_ms.max(stored.interval.as_millis() as u32);
     }
 
     pub(super) fn add_client_error(&mut self, stored: &StoredReport, age_ms: Option<u32>) {
@@ -37,7 +37,7 @@ impl Recency {
     pub(super) fn add(&mut self, other: Self) {
         self.failure = self.failure.max(other.failure);
         self.is_unknown |= other.is_unknown;
-        self.interval = self.interval.max(other.interval);
+        self.interval_ms = self.interval_ms.max(other.interval_ms);
     }
 
     pub(super) fn last_failure(&self) -> Option<Instant> {
@@ -48,7 +48,7 @@ impl Recency {
     /// may be those of another one. Sidecars vary their interval by a tenth.
     pub(super) fn have_failures_stopped(&self, rate: f64) -> bool {
         let Some((failure, success)) = self.failure.zip(self.success) else { return false };
-        let pause = success.since(failure + self.interval * 11 / 10);
+        let pause = success.since(failure + Duration::from_millis(self.interval_ms.into()) * 11 / 10);
         !self.is_unknown && pause.as_secs_f64() * rate >= MISSED_FAILURES
     }
 }
