@@ -5,10 +5,14 @@ use super::service::LISTED_MAX;
 use crate::cli::client::Client;
 use crate::cli::traffic;
 use lictor_api::http::traffic::{NOT_HTTP, PROGRAM_REMEDY, PROGRAM_UNREACHABLE};
-use lictor_api::http::wire::traffic::{WireFlow, WireTraffic};
+use lictor_api::http::wire::traffic::{WireCalledInstance, WireFlow, WireTraffic};
 use lictor_catalog::mesh::Chain;
 use lictor_catalog::model::folded;
 use std::collections::BTreeSet;
+
+/// An instance is named as slow if it takes this many times as long as the fastest, and at least this many seconds more.
+const SLOW_FACTOR: f64 = 5.0;
+const SLOW_MARGIN: f64 = 0.1;
 
 /// Lists the calls of the caller, or without one those that fail. Reports are optional, so their absence is only a note.
 pub(super) fn examine_traffic(
@@ -26,7 +30,8 @@ pub(super) fn examine_traffic(
     let mut traffic = WireTraffic::default();
     for service in services {
         match traffic::read(client, caller, Some(&service)) {
-            Ok(WireTraffic { rows, incomplete, .. }) => {
+            Ok(WireTraffic { rows, instances, incomplete }) => {
+                report.notes.extend(slow_instance(&instances));
                 traffic.rows.extend(rows);
                 traffic.incomplete.extend(incomplete);
             }
@@ -54,6 +59,18 @@ pub(super) fn examine_traffic(
     if caller.is_some() {
         report.notes.extend(traffic.incomplete.iter().map(|reason| format!("Reported calls may be missing. {reason}")));
     }
+}
+
+/// A slow instance is only a note, since its version or its requests may differ from those of the others.
+fn slow_instance(instances: &[WireCalledInstance]) -> Option<String> {
+    let measured = instances.iter().filter_map(|instance| Some((instance.latency?, instance)));
+    let fastest = measured.clone().map(|(latency, _)| latency).reduce(f64::min)?;
+    let (slowest, WireCalledInstance { id, node, address, .. }) = measured.max_by(|a, b| a.0.total_cmp(&b.0))?;
+
+    let place = if id.is_empty() { address.clone() } else { format!("{id} on {node} ({address})") };
+    let note =
+        format!("{place} is slow: it responds in {:.0} ms, and another in {:.0} ms.", slowest * 1e3, fastest * 1e3);
+    (slowest >= (fastest * SLOW_FACTOR).max(fastest + SLOW_MARGIN)).then_some(note)
 }
 
 /// The findings for failures whose cause a proxy has seen.
@@ -104,6 +121,19 @@ fn failing_calls(flows: &[WireFlow], caller: Option<&str>) -> Option<Finding> {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn only_a_large_difference_makes_an_instance_slow() {
+        let note = |latencies: [Option<f64>; 3]| {
+            let instance =
+                |latency| json!({"ID": "api", "Node": "a", "Address": "b:1", "ErrorShare": 0, "Latency": latency});
+            slow_instance(&latencies.map(|latency| serde_json::from_value(instance(latency)).unwrap()))
+        };
+        let expected = "api on a (b:1) is slow: it responds in 800 ms, and another in 2 ms.";
+        assert_eq!(note([Some(0.002), None, Some(0.8)]).as_deref(), Some(expected));
+        assert_eq!(note([Some(0.002), Some(0.05), None]), None);
+        assert_eq!(note([Some(1.0), Some(3.0), None]), None);
+    }
 
     #[test]
     fn denied_calls_fail_only_for_a_named_caller() {
