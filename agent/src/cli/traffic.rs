@@ -95,6 +95,7 @@ fn flow_row(flow: &WireFlow) -> Vec<String> {
     let rates = flow.rates;
     let total = rates.total();
     let share = |rate: f64, is_known| if is_known { percent(rate / total) } else { "-".to_owned() };
+
     // The target's proxy knows only the calls that it refuses.
     let is_reported = flow.sidecars > 0;
     let extent = match is_reported {
@@ -110,6 +111,7 @@ fn flow_row(flow: &WireFlow) -> Vec<String> {
     };
     let has_status = is_reported && !flow.tcp;
     let digits = if total < 0.1 { 2 } else { 1 };
+
     vec![
         if flow.from.is_empty() { format!("node {}", flow.from_node) } else { flow.from.clone() },
         format!("{}{marks}", flow.to),

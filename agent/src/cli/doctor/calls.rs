@@ -89,7 +89,7 @@ fn add_known_causes(flows: &[WireFlow], report: &mut Report) {
     let is_explained = report.findings.iter().any(|finding| {
         ["checks-failing", "port-closed"].contains(&&*finding.name) || finding.cause.contains(PROGRAM_UNREACHABLE)
     });
-    if let Some(cause) = cause(PROGRAM_UNREACHABLE).filter(|_| !is_explained) {
+    if !is_explained && let Some(cause) = cause(PROGRAM_UNREACHABLE) {
         report.add(Finding::warning("program-unreachable", "Program unreachable", cause, PROGRAM_REMEDY));
     }
 

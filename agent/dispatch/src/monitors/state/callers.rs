@@ -177,20 +177,18 @@ impl Callers {
         let is_served_remotely =
             is_served(reported.iter().filter(|(instance, _)| !is_local(instance)).map(|(_, results)| *results));
         let is_served_anywhere = is_served(reported.iter().map(|(_, results)| *results));
-        let compare = |instance: &Service| {
-            if is_served_remotely || (is_served_anywhere && is_local(instance)) {
-                Comparison::Served
-            } else if is_served_anywhere {
-                Comparison::Local
-            } else if reported.len() > 1 {
-                Comparison::Failing
-            } else {
-                Comparison::Missing
-            }
+        let remote_comparison = if is_served_remotely {
+            Comparison::Served
+        } else if is_served_anywhere {
+            Comparison::Local
+        } else if reported.len() > 1 {
+            Comparison::Failing
+        } else {
+            Comparison::Missing
         };
 
         let has_spare_room = self.make_room(reporter.token)? < VOTES_MAX / 2;
-        for &(instance, results) in &reported {
+        for (instance, results) in reported {
             let Some(target) = store.caller_target(instance) else { continue };
             // A passing vote matters only once another is critical.
             let matters = results.has_failed()
@@ -207,7 +205,7 @@ impl Callers {
                 has_failed: results.has_failed(),
                 text: summary(results),
                 is_listed,
-                others: compare(instance),
+                others: if is_local(instance) && is_served_anywhere { Comparison::Served } else { remote_comparison },
                 token: reporter.token,
                 received: now,
             };

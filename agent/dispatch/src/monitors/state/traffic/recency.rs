@@ -41,7 +41,7 @@ impl Recency {
     }
 
     pub(super) fn last_failure(&self) -> Option<Instant> {
-        self.failure.or(self.client_error).filter(|_| !self.is_unknown)
+        if self.is_unknown { None } else { self.failure.or(self.client_error) }
     }
 
     /// `rate`: the failures in a second. The next report of the failing sidecar must have been due, since the successes
