@@ -101,6 +101,11 @@ impl From<Reply> for InvalidDocument {
     }
 }
 
+/// The values of `Kind`.
+pub(super) fn kinds() -> impl Iterator<Item = &'static str> {
+    Kind::documents().map(Kind::as_str).chain([KEYS, SCOPE])
+}
+
 /// The text of a file, as any editor has saved it.
 pub(super) fn text(bytes: &[u8]) -> Result<String, InvalidDocument> {
     // Line ends matter in heredocs, such as the rules of a policy.
@@ -140,7 +145,7 @@ pub(super) fn decode(fields: Map<String, Value>) -> Result<Document, InvalidDocu
         Some(kind @ Kind::Role) => definition(kind, fields, roles::normalize)?,
         Some(kind @ Kind::Query) => definition(kind, fields, prepared::normalize)?,
         Some(Kind::Key) | None => {
-            let near = nearest(&word, Kind::documents().map(Kind::as_str).chain([KEYS, SCOPE]));
+            let near = nearest(&word, kinds());
             return Err(InvalidDocument::Unknown { what: "Kind", name: word, near });
         }
     };

@@ -3,6 +3,7 @@
 //! Entries and keys use check-and-set. The other kinds lack it, so they are read again just before their write.
 
 use super::cluster::{Connection, Stored, definition_path};
+use super::node::ExternalNode;
 use super::node_change::{NodeChange, Requests};
 use super::object::{Content, Kind, Object};
 use super::plan::{Plan, Step};
@@ -187,45 +188,53 @@ fn write_nodes(
     results: &Results<'_>,
     count_done: &mut impl FnMut(usize),
 ) -> Result<(), Failure> {
-    let mut begun = Vec::new();
+    let mut deferred = Vec::new();
+    // The number of deferred steps up to the last that has written anything.
+    let mut begun = 0;
     for step in steps {
-        let failure = |cause| Failure::new(step.subject().label(), cause, begun.len(), 1);
-        let withdrawals = add_to_node(connection, step, results).map_err(failure)?;
+        let failure = |cause| Failure::new(step.subject().label(), cause, begun, deferred.len() + 1 - begun);
+        let stored = read_unchanged(connection, step, step.node_change().old).map_err(failure)?;
+        let Requests { additions, withdrawals } =
+            NodeChange { old: stored.as_ref(), ..step.node_change() }.requests(results);
         // A deletion follows all additions anyway.
-        if begun.is_empty() && (withdrawals.is_empty() || step.new_object().is_none()) {
-            send_all(connection, withdrawals).map_err(failure)?;
+        if deferred.is_empty() && (withdrawals.is_empty() || step.new_object().is_none()) {
+            send_all(connection, additions.into_iter().chain(withdrawals)).map_err(failure)?;
             count_done(1);
+        } else if additions.is_empty() {
+            deferred.push((step, stored));
         } else {
-            begun.push((step, withdrawals));
+            send_all(connection, additions).map_err(failure)?;
+            let written = connection.node(&step.subject().name).map_err(StepError::Partial).map_err(failure)?;
+            deferred.push((step, written.map(|(node, _)| node)));
+            begun = deferred.len();
         }
     }
 
-    for (left, (step, withdrawals)) in (1..=begun.len()).rev().zip(begun) {
-        send_all(connection, withdrawals).map_err(|cause| Failure::new(step.subject().label(), cause, left, 0))?;
+    for (position, (step, expected)) in deferred.iter().enumerate() {
+        let begun = begun.saturating_sub(position);
+        let failure = |cause| Failure::new(step.subject().label(), cause, begun, usize::from(begun == 0));
+        let stored = read_unchanged(connection, step, expected.as_ref()).map_err(failure)?;
+        let rest = NodeChange { old: stored.as_ref(), ..step.node_change() }.requests(results);
+        send_all(connection, rest.additions.into_iter().chain(rest.withdrawals)).map_err(failure)?;
         count_done(1);
     }
     Ok(())
 }
 
-/// Returns the withdrawals that complete the step.
-fn add_to_node(connection: &Connection, step: &Step<'_>, results: &Results<'_>) -> Result<Vec<Request>, StepError> {
-    let planned = step.node_change();
-    let current = connection.node(&step.subject().name).map_err(StepError::Read)?;
-    let is_deleting_hidden = planned.new.is_none() && current.as_ref().is_some_and(|(_, has_hidden)| *has_hidden);
-    // Its checks have the latest results.
-    let old = current.as_ref().map(|(node, _)| node);
-    let is_unchanged =
-        old.map(|node| (node.document(), node.is_of_agent())) == planned.old.map(|node| (node.document(), false));
-    if is_deleting_hidden || !is_unchanged {
-        return Err(StepError::Conflict);
-    }
-
-    let Requests { additions, withdrawals } = NodeChange { old, ..planned }.requests(results);
-    send_all(connection, additions)?;
-    Ok(withdrawals)
+/// The node of a step with the latest results of its checks, if it is as `expected` otherwise.
+fn read_unchanged(
+    connection: &Connection,
+    step: &Step<'_>,
+    expected: Option<&ExternalNode>,
+) -> Result<Option<ExternalNode>, StepError> {
+    let (node, has_hidden) = connection.node(&step.subject().name).map_err(StepError::Read)?.unzip();
+    let is_deleting_hidden = step.new_object().is_none() && has_hidden == Some(true);
+    let is_unchanged = node.as_ref().map(|node| (node.document(), node.is_of_agent()))
+        == expected.map(|node| (node.document(), false));
+    if is_unchanged && !is_deleting_hidden { Ok(node) } else { Err(StepError::Conflict) }
 }
 
-fn send_all(connection: &Connection, requests: Vec<Request>) -> Result<(), StepError> {
+fn send_all(connection: &Connection, requests: impl IntoIterator<Item = Request>) -> Result<(), StepError> {
     for (position, request) in requests.into_iter().enumerate() {
         let error = if position == 0 { StepError::Write } else { StepError::Partial };
         connection.client.send_ok(request).map_err(error)?;

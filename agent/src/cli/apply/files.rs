@@ -174,12 +174,17 @@ struct Reader {
 impl Reader {
     /// Parses the files that are neither in a `Directory` nor a `RulesFile`.
     fn documents(&mut self, paths: &[PathBuf]) -> Result<Vec<ParsedFile>, FileError> {
+        let is_document = |file: &PathBuf| Format::of(file).is_some() || paths.contains(file);
         let mut files = BTreeMap::new();
         for path in paths {
             for file in document_files(path)? {
                 let real = real_path(&file);
                 // A `Directory` usually lies below its document, so its files need not be parsed.
-                files.insert((real.components().count(), real), file);
+                let known = files.entry((real.components().count(), real)).or_insert_with(|| file.clone());
+                // A document stays one, also if a link with another extension leads to it.
+                if is_document(&file) {
+                    *known = file;
+                }
             }
         }
 
@@ -189,8 +194,8 @@ impl Reader {
             if real.ancestors().any(|parent| contents.contains(parent)) {
                 continue;
             }
-            let is_document = Format::of(&file).is_some() || paths.contains(&file);
-            let Some(document) = (if is_document { Some(self.parse(&file)) } else { other_format(&file).map(Err) })
+            let Some(document) =
+                (if is_document(&file) { Some(self.parse(&file)) } else { other_format(&file).map(Err) })
             else {
                 continue;
             };
@@ -272,7 +277,10 @@ impl Reader {
 
     fn declare(&mut self, file: &Arc<Path>, object: Object) -> Result<(), Problem> {
         let earlier = self.declaration.objects.insert(object.id(), Declared { object, file: Arc::clone(file) });
-        earlier.map_or(self.check_limits(), |earlier| Err(Problem::Duplicate(earlier.object.label(), earlier.file)))
+        earlier.map_or_else(
+            || self.check_limits(),
+            |earlier| Err(Problem::Duplicate(earlier.object.label(), earlier.file)),
+        )
     }
 
     /// The path in a field of a document. A document must not publish other files of the machine that applies it.

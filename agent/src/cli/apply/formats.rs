@@ -1,6 +1,6 @@
 //! Recognizes Consul's configuration in the formats that `apply` does not read, so that none is skipped in silence.
 
-use super::object::Kind;
+use super::document;
 use lictor_api::acl::rules::Rules;
 use lictor_base::escape;
 use lictor_base::json::same;
@@ -49,8 +49,7 @@ pub(super) fn is_candidate(path: &Path) -> bool {
 /// For a file whose extension is not that of a document.
 pub(super) fn of_other_file(path: &Path, text: &str) -> Option<OtherFormat> {
     let has_kind = |line: &str| {
-        field(line)
-            .is_some_and(|(key, kind)| same(key, "Kind") && Kind::documents().any(|known| known.as_str() == kind))
+        field(line).is_some_and(|(key, kind)| same(key, "Kind") && document::kinds().any(|known| known == kind))
     };
     match &*extension(path) {
         "yaml" | "yml" if is_kubernetes_resource(text) => Some(OtherFormat::Kubernetes("YAML")),

@@ -37,7 +37,7 @@ impl IntentionOrder {
     pub(super) fn new(steps: &[Step<'_>], allows_by_default: Option<bool>) -> Result<Self, UnsafeOrder> {
         let mut order = Self::default();
         let Some(wildcard) = steps.iter().find(|step| is_wildcard(step)).map(versions) else { return Ok(order) };
-        let defaults = allows_by_default.map_or(vec![true, false], |allows| vec![allows]);
+        let defaults = allows_by_default.map_or_else(|| vec![true, false], |allows| vec![allows]);
 
         for step in steps.iter().filter(|step| step.subject().kind == KIND && !is_wildcard(step)) {
             let service = step.subject().name.clone();

@@ -146,10 +146,12 @@ fn intentions(rng: &mut Rng) -> Vec<Value> {
 
 fn denied(ip: Ipv4Addr) -> BTreeSet<(&'static str, &'static str)> {
     let pairs = CALLERS.into_iter().flat_map(|caller| SERVICES.map(|service| (caller, service)));
-    let path = |(caller, service): &(&str, &str)| {
-        format!("/v1/connect/intentions/check?source={caller}&destination={service}")
+    let is_denied = |(caller, service): &(&str, &str)| {
+        let uri = format!("spiffe://11111111-2222-3333-4444-555555555555.consul/ns/default/dc/dc1/svc/{caller}");
+        let body = json!({"Target": service, "ClientCertURI": uri}).to_string();
+        !request(ip, "POST", "/v1/agent/connect/authorize", &body)["Authorized"].as_bool().unwrap()
     };
-    pairs.filter(|pair| request(ip, "GET", &path(pair), "")["Allowed"] == false).collect()
+    pairs.filter(is_denied).collect()
 }
 
 #[tokio::test]

@@ -138,11 +138,16 @@ async fn one_forbidden_key_writes_nothing_and_a_hidden_object_is_not_taken_for_a
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_external_service_stays_in_dns_while_it_changes_and_its_secrets_stay_out_of_the_plan() {
     let team = Team::new().await;
+    team.shop.replace("database.hcl", "tcp      = \"", "http = \"http://u:first@");
     team.shop.replace("database.hcl", "interval", "status = \"passing\" interval");
     team.apply("", 0);
     team.shop.replace("database.hcl", "status = \"passing\" ", "");
     team.shop.replace("database.hcl", "[\"primary\"]", "[\"primary\", \"v17\"]");
-    team.shop.replace("database.hcl", "tcp      = \"", "header { Key = [\"hunter2\"] }\nhttp = \"http://u:hunter2@");
+    team.shop.replace(
+        "database.hcl",
+        "http = \"http://u:first@",
+        "header { Key = [\"hunter2\"] }\nhttp = \"http://u:hunter2@",
+    );
 
     let plan = team.preview("", 2);
     let applied = team.apply(&format!("-values -format=json -expect={}", digest(&plan)), 0);

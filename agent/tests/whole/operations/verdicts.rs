@@ -183,7 +183,8 @@ async fn the_failure_of_a_proxy_is_that_of_its_service() {
 #[tokio::test(flavor = "multi_thread")]
 async fn doctor_names_first_the_service_that_the_failing_one_calls() {
     let shop = Shop::new().await;
-    let token = shop.secure.service_token("plain").await;
+    let rules = r#"service "plain" { policy = "write" } service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }"#;
+    let token = shop.secure.token("caller", rules).await;
     let path = "/v1/health/connect/meshed?caller=plain";
     until("a look-up that finds the proxies", async || {
         let (_, body) = shop.secure.send_request(&shop.hosts[0], &token, "GET", path, Value::Null).await;

@@ -122,7 +122,7 @@ async fn doctor_finds_a_dead_program_behind_its_proxy_and_no_denial_of_a_caller_
     })
     .await;
     // The sidecar also reports the failing instance. If that report has arrived first, it explains the calls.
-    let names_instance = out.contains("warning: An instance of api-sidecar-proxy fails for its callers");
+    let names_instance = out.contains("warning: An instance of api fails for its callers");
     let names_calls =
         out.contains("warning: Program unreachable") && out.contains("100 % of the calls from web to api");
     assert!(code == 2 && names_instance != names_calls && out.contains("proxy cannot reach its program"), "{out}");
