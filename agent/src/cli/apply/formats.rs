@@ -71,10 +71,9 @@ pub(super) fn of_other_file(path: &Path, text: &str) -> Option<OtherFormat> {
 
 /// For a file that was read as a document, but has no known `Kind`.
 pub(super) fn of_refused_file(path: &Path, text: &str) -> Option<OtherFormat> {
-    let start = String::from_iter(text.chars().filter(|c| !c.is_whitespace()).take(8));
     let has_key =
         |keys: &[&str]| text.lines().filter_map(field).any(|(key, _)| keys.iter().any(|known| same(known, key)));
-    if start.starts_with("[{\"key\"") {
+    if text.trim_start().starts_with('[') && text.contains("\"key\"") && text.contains("\"value\"") {
         Some(OtherFormat::KvExport)
     } else if is_kubernetes_resource(text) {
         Some(OtherFormat::Kubernetes("JSON"))

@@ -53,7 +53,7 @@ async fn stored(cluster: &Cluster, agent: &Agent, node: &str, name: &str) -> Opt
 
     let checks = rows[0]["Checks"].as_array()?.iter().filter(|check| check["ServiceID"] != "");
     let checks = checks.map(|check| {
-        let interval = check["Definition"].get("Interval").unwrap_or(&check["Interval"]);
+        let interval = check["Definition"].get("Interval").unwrap_or_else(|| &check["Interval"]);
         json!([check["CheckID"], check["Name"], check["Notes"], check["Type"], interval])
     });
     Some(json!([service, Value::from_iter(checks)]))

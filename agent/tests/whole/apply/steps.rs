@@ -88,7 +88,7 @@ fn instances(ip: Ipv4Addr) -> Instances {
 }
 
 fn target(check: &Value) -> &str {
-    check["Definition"].get("TCP").unwrap_or(&check["Definition"]["HTTP"]).as_str().unwrap()
+    check["Definition"].get("TCP").unwrap_or_else(|| &check["Definition"]["HTTP"]).as_str().unwrap()
 }
 
 /// Writes a result for each check, as monitors would. All checks of one host have the same.

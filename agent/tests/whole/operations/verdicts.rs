@@ -185,6 +185,8 @@ async fn doctor_names_first_the_service_that_the_failing_one_calls() {
     let shop = Shop::new().await;
     let rules = r#"service "plain" { policy = "write" } service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }"#;
     let token = shop.secure.token("caller", rules).await;
+    // As a sidecar's registration does, this makes the agent resolve the token.
+    shop.secure.put(&shop.hosts[0], &token, "/v1/agent/check/pass/plain-0", Value::Null).await;
     let path = "/v1/health/connect/meshed?caller=plain";
     until("a look-up that finds the proxies", async || {
         let (_, body) = shop.secure.send_request(&shop.hosts[0], &token, "GET", path, Value::Null).await;

@@ -45,8 +45,9 @@ impl Mesh {
 
     /// Calls the upstream at port 9000 for this long. No call may arrive without a certificate.
     async fn assert_no_direct_call(&self, span: Duration) {
-        let end = tokio::time::Instant::now() + span;
-        while tokio::time::Instant::now() < end {
+        // The caller must have had time to confirm a candidate.
+        let mut end = std::pin::pin!(tokio::time::sleep(span));
+        while futures_util::FutureExt::now_or_never(&mut end).is_none() {
             let response = self.get(9000, "/").send().await.unwrap();
             assert!(response.status() != 200 || is_proxied(&response), "{response:?}");
             // The calls must leave the agents time to run.
