@@ -7,7 +7,7 @@ use lictor_api::http::registration;
 use lictor_api::http::wire::{WireCheck, WireService};
 use lictor_base::json::{Object, same};
 use lictor_base::time::format_duration;
-use lictor_catalog::health::Test;
+use lictor_catalog::health::{EXTRA_HEADER, Test};
 use lictor_catalog::model::CheckDefinition;
 use lictor_catalog::{Check, Register};
 use lictor_config::{DefinitionKind, Spec};
@@ -15,8 +15,8 @@ use lictor_local::checks::{CheckSpec, DEREGISTER_AFTER_MIN, InvalidCheck, Kind, 
 use serde_json::{Map, Value, json};
 
 /// The keys of an agent's definitions that the catalog has no place for.
-const AGENT_KEYS: [&str; 6] =
-    ["args", "failures_before_critical", "failures_before_warning", "service_id", "success_before_passing", "token"];
+const AGENT_KEYS: [&str; 5] =
+    ["args", "failures_before_critical", "failures_before_warning", "success_before_passing", "token"];
 
 /// The registrations that a document's `Checks` or `Services` make on this node.
 pub(super) fn read(
@@ -100,12 +100,17 @@ fn check_body(given: Option<Value>, spec: &CheckSpec, warnings: &mut Vec<String>
     };
 
     let unsupported = |cause| InvalidDocument::Unmonitored { check: id.to_owned(), cause };
-    let described = monitored::definition(spec).map_err(unsupported)?;
+    let mut described = monitored::definition(spec).map_err(unsupported)?;
     if !is_monitored(&described) {
         return Err(unsupported(monitored::Unsupported::Kind));
     }
     set(&mut definition, "Interval", format_duration(spec.interval).into());
     set(&mut definition, "DeregisterCriticalServiceAfter", spec.deregister_after.map(format_duration).into());
+    if !described.http.is_empty() {
+        // An agent also takes a header with a single value.
+        described.header.remove(EXTRA_HEADER);
+        set(&mut definition, "Header", json!(described.header));
+    }
     if let Kind::H2ping { use_tls, .. } = spec.kind {
         set(&mut definition, "H2PingUseTLS", use_tls.into());
     }
@@ -148,6 +153,9 @@ pub(super) fn check_document(check: &Check) -> Value {
         }
     }
 
+    // No document can declare the check of a session, which keeps its node from being pruned.
+    let session = check.definition.as_ref().and_then(|definition| definition.extra().remove("SessionName"));
+    document["SessionName"] = session.into();
     document["ID"] = check.id.as_str().into();
     document["Name"] = lictor_catalog::mesh::or(&check.name, &check.id).into();
     document["Notes"] = check.notes.as_str().into();

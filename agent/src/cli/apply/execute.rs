@@ -4,18 +4,20 @@
 
 use super::cluster::{Connection, Stored, definition_path};
 use super::node::ExternalNode;
-use super::node_change::{NodeChange, Requests};
+use super::node_change::{Effect, NodeChange, Writes};
 use super::object::{Content, Kind, Object};
 use super::plan::{Plan, Step};
 use super::results::Results;
 use crate::cli::client::{Client, ClientError};
-use crate::cli::kv::batch::{self, BatchError, Operation, Verb, decoded_len};
+use crate::cli::kv::batch::{self, BATCH_BYTES, BatchError, Operation, Verb, decoded_len};
 use crate::cli::progress::Progress;
 use lictor_client::Request;
 use serde_json::Value;
 
 /// The default of `limits.kv_max_value_size`.
 const VALUE_MAX: usize = 512 << 10;
+/// The limit of one transaction.
+const OPERATIONS_MAX: usize = 128;
 
 /// How far a plan was executed.
 pub(super) struct Outcome {
@@ -107,9 +109,9 @@ pub(super) fn run(connection: &Connection, plan: &Plan<'_>) -> Outcome {
 }
 
 impl Failure {
-    /// `begun`: the steps after those done that are written in part. `steps`: those that the failed request belongs to.
-    fn new(subject: String, cause: StepError, begun: usize, steps: usize) -> Self {
-        Self { subject, unknown: begun + if cause.may_have_written() { steps } else { 0 }, cause }
+    /// `steps`: how many the failed request belongs to.
+    fn new(subject: String, cause: StepError, steps: usize) -> Self {
+        Self { subject, unknown: if cause.may_have_written() { steps } else { 0 }, cause }
     }
 }
 
@@ -120,14 +122,14 @@ fn write_all(connection: &Connection, plan: &Plan<'_>, mut count_done: impl FnMu
             Kind::Key => {
                 for keys in batch::batches(&key_operations(steps)) {
                     batch::write(&connection.client, keys).map_err(|BatchError { subject, cause }| {
-                        Failure::new(subject, StepError::Write(cause), 0, keys.len())
+                        Failure::new(subject, StepError::Write(cause), keys.len())
                     })?;
                     count_done(keys.len());
                 }
             }
             _ => {
                 for step in steps {
-                    write(connection, step).map_err(|cause| Failure::new(step.subject().label(), cause, 0, 1))?;
+                    write(connection, step).map_err(|cause| Failure::new(step.subject().label(), cause, 1))?;
                     count_done(1);
                 }
             }
@@ -181,63 +183,58 @@ fn check_unchanged(connection: &Connection, old: &Stored) -> Result<(), StepErro
     if row["ModifyIndex"] == old.modify_index { Ok(()) } else { Err(StepError::Conflict) }
 }
 
-/// Writes the additions of all nodes before their withdrawals, since an instance may move from one to another.
+/// Writes each node in one transaction, and those that exchange services in a common one, as far as that can hold them.
 fn write_nodes(
     connection: &Connection,
     steps: &[Step<'_>],
     results: &Results<'_>,
     count_done: &mut impl FnMut(usize),
 ) -> Result<(), Failure> {
-    let mut deferred = Vec::new();
-    // The number of deferred steps up to the last that has written anything.
-    let mut begun = 0;
-    for step in steps {
-        let failure = |cause| Failure::new(step.subject().label(), cause, begun, deferred.len() + 1 - begun);
-        let stored = read_unchanged(connection, step, step.node_change().old).map_err(failure)?;
-        let Requests { additions, withdrawals } =
-            NodeChange { old: stored.as_ref(), ..step.node_change() }.requests(results);
-        // A deletion follows all additions anyway.
-        if deferred.is_empty() && (withdrawals.is_empty() || step.new_object().is_none()) {
-            send_all(connection, additions.into_iter().chain(withdrawals)).map_err(failure)?;
-            count_done(1);
-        } else if additions.is_empty() {
-            deferred.push((step, stored));
-        } else {
-            send_all(connection, additions).map_err(failure)?;
-            let written = connection.node(&step.subject().name).map_err(StepError::Partial).map_err(failure)?;
-            deferred.push((step, written.map(|(node, _)| node)));
-            begun = deferred.len();
+    let is_exchange = |step: &Step<'_>| step.node_change().effect(results) == Effect::Exchange;
+    for steps in steps.chunk_by(|first, second| is_exchange(first) && is_exchange(second)) {
+        let mut all = Writes::default();
+        for step in steps {
+            let stored =
+                read_unchanged(connection, step).map_err(|cause| Failure::new(step.subject().label(), cause, 0))?;
+            let Writes { registrations, groups } =
+                NodeChange { old: stored.as_ref(), ..step.node_change() }.writes(results);
+            all.registrations.extend(registrations);
+            all.groups.extend(groups);
         }
-    }
 
-    for (position, (step, expected)) in deferred.iter().enumerate() {
-        let begun = begun.saturating_sub(position);
-        let failure = |cause| Failure::new(step.subject().label(), cause, begun, usize::from(begun == 0));
-        let stored = read_unchanged(connection, step, expected.as_ref()).map_err(failure)?;
-        let rest = NodeChange { old: stored.as_ref(), ..step.node_change() }.requests(results);
-        send_all(connection, rest.additions.into_iter().chain(rest.withdrawals)).map_err(failure)?;
-        count_done(1);
+        let registrations = all.registrations.iter().map(|body| Request::put("/v1/catalog/register").json(body));
+        for (position, request) in registrations.chain(transactions(&all.groups)).enumerate() {
+            let error = if position == 0 { StepError::Write } else { StepError::Partial };
+            let failure =
+                |cause| Failure::new(steps[0].subject().label(), error(batch::explained(cause).0), steps.len());
+            connection.client.send_ok(request).map_err(failure)?;
+        }
+        count_done(steps.len());
     }
     Ok(())
 }
 
-/// The node of a step with the latest results of its checks, if it is as `expected` otherwise.
-fn read_unchanged(
-    connection: &Connection,
-    step: &Step<'_>,
-    expected: Option<&ExternalNode>,
-) -> Result<Option<ExternalNode>, StepError> {
+/// The node of a step with the latest results of its checks, if it is as the plan has read it otherwise.
+fn read_unchanged(connection: &Connection, step: &Step<'_>) -> Result<Option<ExternalNode>, StepError> {
     let (node, has_hidden) = connection.node(&step.subject().name).map_err(StepError::Read)?.unzip();
     let is_deleting_hidden = step.new_object().is_none() && has_hidden == Some(true);
-    let is_unchanged = node.as_ref().map(|node| (node.document(), node.is_of_agent()))
-        == expected.map(|node| (node.document(), false));
+    let expected = step.node_change().old.map(|node| (node.document(), false));
+    let is_unchanged = node.as_ref().map(|node| (node.document(), node.is_of_agent())) == expected;
     if is_unchanged && !is_deleting_hidden { Ok(node) } else { Err(StepError::Conflict) }
 }
 
-fn send_all(connection: &Connection, requests: impl IntoIterator<Item = Request>) -> Result<(), StepError> {
-    for (position, request) in requests.into_iter().enumerate() {
-        let error = if position == 0 { StepError::Write } else { StepError::Partial };
-        connection.client.send_ok(request).map_err(error)?;
+/// As few transactions as the servers' limits allow. Only a group that is too large by itself is divided.
+fn transactions(groups: &[Vec<Value>]) -> impl Iterator<Item = Request> + use<> {
+    let mut batches = Vec::<(Vec<Value>, usize)>::new();
+    for group in groups.iter().flat_map(|group| group.chunks(OPERATIONS_MAX)) {
+        let size = group.iter().map(|operation| operation.to_string().len()).sum();
+        match batches.last_mut() {
+            Some((batch, bytes)) if batch.len() + group.len() <= OPERATIONS_MAX && *bytes + size <= BATCH_BYTES => {
+                batch.extend_from_slice(group);
+                *bytes += size;
+            }
+            _ => batches.push((group.to_vec(), size)),
+        }
     }
-    Ok(())
+    batches.into_iter().map(|(batch, _)| Request::put("/v1/txn").json(&batch))
 }

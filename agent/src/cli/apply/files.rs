@@ -25,6 +25,8 @@ use std::{fmt, io};
 pub(super) const TOTAL_MIB_MAX: u64 = 32;
 /// Maximum number of objects, each key being one.
 const OBJECTS_MAX: usize = 100_000;
+/// The number of objects that an external node counts as, and each of its services and checks.
+const ROW_WEIGHT: usize = 3;
 /// Maximum number of values in all documents, each block and list being one too.
 const VALUES_MAX: usize = 500_000;
 /// Maximum number of errors in a message.
@@ -169,6 +171,8 @@ struct Reader {
     size: u64,
     /// The values in the documents so far.
     values: usize,
+    /// The objects so far, by their weights.
+    objects: usize,
 }
 
 impl Reader {
@@ -244,7 +248,7 @@ impl Reader {
     }
 
     fn is_full(&self) -> bool {
-        self.size > TOTAL_MIB_MAX << 20 || self.values > VALUES_MAX || self.declaration.objects.len() > OBJECTS_MAX
+        self.size > TOTAL_MIB_MAX << 20 || self.values > VALUES_MAX || self.objects > OBJECTS_MAX
     }
 
     fn check_limits(&self) -> Result<(), Problem> {
@@ -276,6 +280,7 @@ impl Reader {
     }
 
     fn declare(&mut self, file: &Arc<Path>, object: Object) -> Result<(), Problem> {
+        self.objects += object.as_node().map_or(1, |node| node.rows() * ROW_WEIGHT);
         let earlier = self.declaration.objects.insert(object.id(), Declared { object, file: Arc::clone(file) });
         earlier.map_or_else(
             || self.check_limits(),
@@ -379,7 +384,8 @@ fn list(root: &Path, purpose: Purpose) -> Result<Vec<DirEntry>, FileError> {
 fn other_format(file: &Path) -> Option<Problem> {
     let mut bytes = Vec::new();
     File::open(file).ok()?.take(TOTAL_MIB_MAX << 20).read_to_end(&mut bytes).ok()?;
-    formats::of_other_file(file, &document::text(&bytes).ok()?).map(Problem::Format)
+    let text = document::text(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned());
+    formats::of_other_file(file, &text).map(Problem::Format)
 }
 
 /// A path that is relative to a document. It has no final slash, which would follow a link.

@@ -4,13 +4,12 @@ use super::document;
 use lictor_api::acl::rules::Rules;
 use lictor_base::escape;
 use lictor_base::json::same;
+use lictor_config::file::parse_once;
 use std::path::Path;
 
 /// The extensions of files that may hold such configuration. Scripts and documentation often quote it, and are not listed.
-const EXTENSIONS: [&str; 17] = [
-    "", "acl", "cfg", "conf", "ctmpl", "j2", "json5", "jsonc", "policy", "rules", "tf", "tmpl", "tofu", "toml", "tpl",
-    "yaml", "yml",
-];
+const EXTENSIONS: &str = "acl cfg conf ctmpl erb gotmpl j2 jinja jinja2 json5 jsonc jsonnet policy rules template tf tftpl tmpl \
+                          tofu toml tpl yaml yml";
 /// Keys by which the file of an agent is known.
 const AGENT_KEYS: [&str; 9] =
     ["acl", "check", "checks", "data_dir", "datacenter", "retry_join", "server", "service", "services"];
@@ -26,6 +25,8 @@ pub(super) enum OtherFormat {
     Document(String),
     #[error("it is the output of `kv export`; use `lictor kv import`, or write a keys document")]
     KvExport,
+    #[error("it is a list of documents; write each in a file of its own")]
+    List,
     #[error("it is a job of Nomad, and no document")]
     NomadJob,
     #[error("it is the configuration of an agent, and no document")]
@@ -43,7 +44,8 @@ fn extension(path: &Path) -> String {
 
 /// Whether [`of_other_file`] may recognize a file with this name.
 pub(super) fn is_candidate(path: &Path) -> bool {
-    EXTENSIONS.contains(&&*extension(path))
+    let extension = extension(path);
+    extension.is_empty() || EXTENSIONS.split(' ').any(|known| known == extension)
 }
 
 /// For a file whose extension is not that of a document.
@@ -53,15 +55,15 @@ pub(super) fn of_other_file(path: &Path, text: &str) -> Option<OtherFormat> {
     };
     match &*extension(path) {
         "yaml" | "yml" if is_kubernetes_resource(text) => Some(OtherFormat::Kubernetes("YAML")),
-        // A pipeline may quote a document in one of its steps.
+        // A pipeline may quote a document in HCL or JSON in one of its steps.
         "yaml" | "yml" => {
-            let mut outermost = text.lines().filter(|line| !line.starts_with(' '));
-            outermost.any(has_kind).then(|| OtherFormat::Document("YAML".to_owned()))
+            let mut of_yaml =
+                text.lines().filter(|line| !line.contains(['=', '{']) && !line.trim_start().starts_with('"'));
+            of_yaml.any(has_kind).then(|| OtherFormat::Document("YAML".to_owned()))
         }
-        "tf" | "tofu" => {
-            text.lines().any(|line| line.starts_with("resource \"consul_")).then_some(OtherFormat::Terraform)
-        }
-        _ if text.starts_with("#!") => None,
+        "tf" | "tofu" => text.lines().any(is_terraform_resource).then_some(OtherFormat::Terraform),
+        // A README, a Makefile or a script may quote a document, but is none as a whole.
+        "" if parse_once(text).is_err() => None,
         "toml" if text.lines().any(has_kind) => Some(OtherFormat::Document("TOML".to_owned())),
         "" if text.lines().any(has_kind) => Some(OtherFormat::Document("a file without an extension".to_owned())),
         other if text.lines().any(has_kind) => Some(OtherFormat::Document(format!("a .{other} file"))),
@@ -75,6 +77,10 @@ pub(super) fn of_refused_file(path: &Path, text: &str) -> Option<OtherFormat> {
         |keys: &[&str]| text.lines().filter_map(field).any(|(key, _)| keys.iter().any(|known| same(known, key)));
     if text.trim_start().starts_with('[') && text.contains("\"key\"") && text.contains("\"value\"") {
         Some(OtherFormat::KvExport)
+    } else if text.trim_start().starts_with('[') && has_key(&["Kind"]) {
+        Some(OtherFormat::List)
+    } else if path.to_string_lossy().ends_with(".tf.json") {
+        Some(OtherFormat::Terraform)
     } else if is_kubernetes_resource(text) {
         Some(OtherFormat::Kubernetes("JSON"))
     } else if text.lines().any(|line| line.starts_with("job \"")) {
@@ -83,6 +89,10 @@ pub(super) fn of_refused_file(path: &Path, text: &str) -> Option<OtherFormat> {
         policy(path, text)
             .or_else(|| (has_key(&AGENT_KEYS) && !has_key(&["Kind", "Name"])).then_some(OtherFormat::Agent))
     }
+}
+
+fn is_terraform_resource(line: &str) -> bool {
+    line.strip_prefix("resource ").is_some_and(|rest| rest.trim_start_matches('"').starts_with("consul_"))
 }
 
 /// The annotations of pods have that domain too.
@@ -121,7 +131,9 @@ mod tests {
             ("a.tf", "resource \"aws_instance\" \"web\" {}", ""),
             ("a.toml", entry, "in TOML"),
             ("a.hcl.j2", entry, "in a .j2 file"),
-            ("deploy", "#!/bin/sh\nKind = \"service-defaults\"", ""),
+            ("deploy", "#!/bin/sh\ncat <<END\nKind = \"service-defaults\"", ""),
+            ("web", entry, "without an extension"),
+            ("a.yaml", "entries:\n  - Kind: service-intentions", "document in YAML"),
             ("team a.policy", "key_prefix \"a/\" { policy = \"read\" }", "Name      = \"team-a\""),
             ("LICENSE", "# Only a comment", ""),
         ] {

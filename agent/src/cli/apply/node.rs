@@ -10,13 +10,13 @@ use lictor_api::http::wire::WireService;
 use lictor_base::json::Object;
 use lictor_catalog::health::PING_CHECK;
 use lictor_catalog::mesh::or;
-use lictor_catalog::model::{EXTERNAL_SOURCE_KEY, SERF_HEALTH, Weights, folded};
+use lictor_catalog::model::{EXTERNAL_SOURCE_KEY, Weights, folded};
 use lictor_catalog::shared_node::is_shared_node;
 use lictor_catalog::{Check, Node, Register, Service};
 use lictor_config::DefinitionKind;
 use lictor_local::with_agent_defaults;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The field by which the document of a stored node differs until a file has adopted it.
@@ -28,9 +28,11 @@ const AGENT_META: &str = "consul-network-segment";
 #[derive(Clone, Debug)]
 pub(super) struct ExternalNode {
     pub(super) node: Node,
-    pub(super) services: BTreeMap<Arc<str>, Service>,
-    /// Without those that lictor adds.
-    pub(super) checks: BTreeMap<Arc<str>, Check>,
+    pub(super) services: BTreeMap<Arc<str>, Arc<Service>>,
+    /// By their instance, which is empty for the node, and their ID. Without those that lictor adds.
+    pub(super) checks: BTreeMap<(String, String), Arc<Check>>,
+    /// The check that monitors add for their pings.
+    pub(super) ping: Option<Arc<Check>>,
     /// What an agent would log about the definitions in its document.
     pub(super) warnings: Vec<String>,
 }
@@ -55,46 +57,35 @@ impl ExternalNode {
         let tagged_addresses = document.string_map("TaggedAddresses")?;
         let head = json!({"Node": name, "Address": address, "NodeMeta": meta, "TaggedAddresses": tagged_addresses});
         let node = registration::validate(&Object::of(&head)?)?.node;
-        let mut node = Self { node, services: BTreeMap::new(), checks: BTreeMap::new(), warnings: Vec::new() };
-        for kind in [DefinitionKind::Check, DefinitionKind::Service] {
-            for registration in definitions::read(document, &name, kind, &mut node.warnings)? {
-                node.add(registration)?;
-            }
-        }
-        Ok(node)
+        let mut warnings = Vec::new();
+        let mut registrations = definitions::read(document, &name, DefinitionKind::Check, &mut warnings)?;
+        registrations.extend(definitions::read(document, &name, DefinitionKind::Service, &mut warnings)?);
+        let (services, checks): (Vec<_>, Vec<_>) =
+            registrations.into_iter().map(|Register { service, checks, .. }| (service, checks)).unzip();
+        let (services, checks) = (Vec::from_iter(services.into_iter().flatten()), checks.concat());
+        validate_ids(&services, &checks)?;
+        Ok(Self { warnings, ..Self::new(node, services, checks) })
     }
 
-    fn add(&mut self, Register { service, checks, .. }: Register) -> Result<(), InvalidDocument> {
-        if let Some(earlier) = service.and_then(|service| self.services.insert(service.id.folded(), service)) {
-            return Err(InvalidDocument::Duplicate(format!("the service {:?}", &*earlier.id)));
+    fn new(node: Node, services: Vec<Service>, checks: Vec<Check>) -> Self {
+        let ping = checks.iter().find(|check| *check.id == *PING_CHECK).cloned().map(Arc::new);
+        let checks = checks.into_iter().filter(|check| !is_added_by_lictor(check));
+        Self {
+            node,
+            services: services.into_iter().map(|service| (service.id.folded(), Arc::new(service))).collect(),
+            checks: checks.map(|check| (key_of(&check), Arc::new(check))).collect(),
+            ping,
+            warnings: Vec::new(),
         }
-        for check in checks {
-            let label = format!("the check {:?}", &*check.id);
-            if is_added_by_lictor(&check) || folded(&check.id) == folded(SERF_HEALTH) {
-                return Err(InvalidDocument::Unsupported(label));
-            }
-            if self.checks.insert(check.id.folded(), check).is_some() {
-                return Err(InvalidDocument::Duplicate(label));
-            }
-        }
-        Ok(())
     }
 
     /// From a response of `internal/ui/nodes`.
     pub(super) fn from_dump(dump: &Value) -> Result<Self, Bad> {
         let dump = Object::of(dump)?;
         let node = Node { id: registration::node_id(&dump)?, ..registration::read_node(&dump, "Meta")? };
-        let services =
-            dump.objects("Services")?.iter().map(registration::read_service).collect::<Result<Vec<_>, _>>()?;
-        let checks = dump.objects("Checks")?.iter().map(registration::read_check).collect::<Result<Vec<_>, _>>()?;
-
-        let checks = checks.into_iter().filter(|check| !is_added_by_lictor(check));
-        Ok(Self {
-            node,
-            services: services.into_iter().map(|service| (service.id.folded(), service)).collect(),
-            checks: checks.map(|check| (check.id.folded(), check)).collect(),
-            warnings: Vec::new(),
-        })
+        let services = dump.objects("Services")?.iter().map(registration::read_service).collect::<Result<_, _>>()?;
+        let checks = dump.objects("Checks")?.iter().map(registration::read_check).collect::<Result<_, _>>()?;
+        Ok(Self::new(node, services, checks))
     }
 
     pub(super) fn name(&self) -> &str {
@@ -105,13 +96,22 @@ impl ExternalNode {
     pub(super) fn is_of_agent(&self) -> bool {
         self.node.is_mirror()
             || is_shared_node(self.name())
-            || self.checks.contains_key(&*folded(SERF_HEALTH))
+            || self.checks_of("").any(Check::is_serf_health)
             || (!self.is_adopted() && self.node.meta.contains_key(AGENT_META))
     }
 
     /// Whether it has the metadata that a document gives it.
     pub(super) fn is_adopted(&self) -> bool {
         self.node.meta.get(EXTERNAL).is_some_and(|value| value == "true")
+    }
+
+    /// The number of rows that it has in the catalog.
+    pub(super) fn rows(&self) -> usize {
+        1 + self.services.len() + self.checks.len()
+    }
+
+    pub(super) fn is_pinged(&self) -> bool {
+        self.node.meta.get("external-probe").is_some_and(|value| value == "true")
     }
 
     /// The address and port of the instance with this ID, or else the address of the node.
@@ -130,7 +130,7 @@ impl ExternalNode {
     }
 
     pub(super) fn without_secrets(&self) -> Self {
-        let checks = self.checks.iter().map(|(id, check)| (Arc::clone(id), without_secrets(check)));
+        let checks = self.checks.iter().map(|(key, check)| (key.clone(), Arc::new(without_secrets(check))));
         Self { checks: checks.collect(), ..self.clone() }
     }
 
@@ -139,6 +139,8 @@ impl ExternalNode {
         let mut new = self.clone();
         new.node.name = stored.node.name.clone();
         new.node.id = stored.node.id;
+        let declared = self.checks_by_id();
+        let undeclared = |owner| stored.checks_of(owner).filter(|check| !declared.contains_key(&*check.id.folded()));
 
         for (id, service) in stored.services.iter().filter(|(id, _)| !self.services.contains_key(*id)) {
             let is_foreign = service.meta.contains_key(EXTERNAL_SOURCE_KEY);
@@ -147,23 +149,23 @@ impl ExternalNode {
             }
             let fate = if is_foreign { "it has an external-source, so it stays" } else { "-prune deletes it" };
             remarks.push(format!("its service {:?} is not in the files; {fate}", &*service.id));
-            new.services.insert(Arc::clone(id), service.clone());
-            for check in stored.checks_of(id) {
-                new.checks.entry(check.id.folded()).or_insert_with(|| check.clone());
+            new.services.insert(Arc::clone(id), Arc::clone(service));
+            new.checks.extend(undeclared(id).map(|check| (key_of(check), Arc::new(check.clone()))));
+        }
+
+        if !prunes {
+            for check in undeclared("") {
+                remarks.push(format!("its check {:?} is not in the files; -prune deletes it", &*check.id));
+                new.checks.insert(key_of(check), Arc::new(check.clone()));
             }
         }
 
-        for check in stored.checks_of("").filter(|check| !prunes && !self.checks.contains_key(&check.id.folded())) {
-            remarks.push(format!("its check {:?} is not in the files; -prune deletes it", &*check.id));
-            new.checks.insert(check.id.folded(), check.clone());
-        }
-
-        for (id, check) in &mut new.checks {
-            let Some(stored) = stored.checks.get(id).filter(|stored| !is_same_check(stored, check)) else { continue };
+        for (key, check) in &mut new.checks {
+            let Some(stored) = stored.checks.get(key).filter(|stored| !is_same_check(stored, check)) else { continue };
             if is_same_check(stored, &without_secrets(check)) {
                 remarks
                     .push(format!("the secrets of its check {:?} are not compared; only writers see them", &*check.id));
-                *check = stored.clone();
+                *check = Arc::clone(stored);
             }
         }
         new
@@ -180,22 +182,25 @@ impl ExternalNode {
         for (id, service) in self.services.iter_mut().filter(|(_, service)| service.enable_tag_override) {
             let address = (or(&service.address, &self.node.address), service.port);
             let same_id = stored.and_then(|node| node.services.get(id)).filter(|old| old.name == service.name);
-            if let Some(old) = same_id.or_else(|| find(&service.name, address)).filter(|old| old.tags != service.tags) {
+            let predecessor = find(&service.name, address).or_else(|| same_id.map(AsRef::as_ref));
+            let is_unmoved = same_id.is_some() && stored.is_some_and(|node| node.address_of(id) == address);
+            let old = if is_unmoved { same_id.map(AsRef::as_ref) } else { predecessor };
+            if let Some(old) = old.filter(|old| old.tags != service.tags) {
                 remarks.push(format!(
                     "its service {:?} has enable_tag_override, and keeps the tags {:?}",
                     &*service.id, old.tags
                 ));
-                service.tags.clone_from(&old.tags);
+                Arc::make_mut(service).tags.clone_from(&old.tags);
             }
         }
     }
 
-    /// A check that this version gives to another owner, although its stored instance stays and would then pass unchecked.
-    pub(super) fn check_taken_from(&self, stored: &Self, declared: &Self) -> Option<&Check> {
-        declared.checks.iter().find_map(|(id, _)| {
-            let owner = stored.checks.get(id)?.service_id.folded();
-            (self.services.contains_key(&owner) && !declared.services.contains_key(&owner)).then(|| &self.checks[id])
-        })
+    /// A stored check that the declaration gives to another owner, although its instance stays in this version, and would
+    /// then pass unchecked.
+    pub(super) fn check_taken_from<'a>(&self, stored: &'a Self, declared: &Self) -> Option<&'a Check> {
+        let ids = declared.checks_by_id();
+        let undeclared = self.services.keys().filter(|id| !declared.services.contains_key(*id));
+        undeclared.flat_map(|id| stored.checks_of(id)).find(|check| ids.contains_key(&*check.id.folded()))
     }
 
     pub(super) fn document(&self) -> Value {
@@ -218,7 +223,7 @@ impl ExternalNode {
     }
 
     pub(super) fn service_document(&self, id: &str) -> Option<Value> {
-        let mut service = with_agent_defaults(self.services.get(id)?.clone());
+        let mut service = with_agent_defaults(Service::clone(self.services.get(id)?));
         // Written out, the default addresses would stay when the file gets another address.
         let defaults =
             with_agent_defaults(Service { address: service.address.clone(), port: service.port, ..Service::default() });
@@ -235,9 +240,41 @@ impl ExternalNode {
     }
 
     /// The checks of the instance with this folded ID, or of the node if that is empty.
-    pub(super) fn checks_of<'a>(&'a self, id: &'a str) -> impl Iterator<Item = &'a Check> {
-        self.checks.values().filter(move |check| folded(&check.service_id) == id)
+    pub(super) fn checks_of(&self, id: &str) -> impl Iterator<Item = &Check> + use<'_> {
+        let owner = id.to_owned();
+        let from_owner = self.checks.range((owner.clone(), String::new())..);
+        from_owner.take_while(move |((other, _), _)| *other == owner).map(|(_, check)| &**check)
     }
+
+    pub(super) fn checks_by_id(&self) -> BTreeMap<String, &Check> {
+        self.checks.iter().map(|((_, id), check)| (id.clone(), &**check)).collect()
+    }
+}
+
+fn key_of(check: &Check) -> (String, String) {
+    (folded(&check.service_id).into_owned(), folded(&check.id).into_owned())
+}
+
+fn validate_ids(services: &[Service], checks: &[Check]) -> Result<(), InvalidDocument> {
+    let mut instances = BTreeSet::new();
+    if let Some(service) = services.iter().find(|service| !instances.insert(service.id.folded())) {
+        return Err(InvalidDocument::Duplicate(format!("the service {:?}", &*service.id)));
+    }
+
+    let mut ids = BTreeSet::new();
+    for check in checks {
+        let label = format!("the check {:?}", &*check.id);
+        if is_added_by_lictor(check) || check.is_serf_health() {
+            return Err(InvalidDocument::Unsupported(label));
+        }
+        if !ids.insert(check.id.folded()) {
+            return Err(InvalidDocument::Duplicate(label));
+        }
+        if !check.service_id.is_empty() && !instances.contains(&check.service_id.folded()) {
+            return Err(InvalidDocument::Refused(format!("{label} has a service_id that none of the Services has")));
+        }
+    }
+    Ok(())
 }
 
 fn insert_checks<'a>(document: &mut Value, checks: impl Iterator<Item = &'a Check>) {

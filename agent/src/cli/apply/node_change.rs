@@ -1,4 +1,4 @@
-//! The requests that change one version of an external node into another.
+//! The writes that change one version of an external node into another.
 
 use super::definitions::{check_document, monitored_definition};
 use super::node::ExternalNode;
@@ -6,17 +6,25 @@ use super::results::Results;
 use lictor_api::http::wire::{WireCheck, WireService};
 use lictor_catalog::mesh::Proxy;
 use lictor_catalog::{Check, Node, Status};
-use lictor_client::Request;
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// The requests of one node, in order.
+/// What is written for one node, in order.
 #[derive(Default)]
-pub(super) struct Requests {
-    pub(super) additions: Vec<Request>,
-    /// The requests that may take an instance out of discovery. They follow the additions of all nodes, since its replacement may
-    /// be on another.
-    pub(super) withdrawals: Vec<Request>,
+pub(super) struct Writes {
+    /// The registrations of instances that are only added. In a transaction, their checks would need `node:write`.
+    pub(super) registrations: Vec<Value>,
+    /// Operations of a transaction. If one cannot hold them all, those of each group still go together.
+    pub(super) groups: Vec<Vec<Value>>,
+}
+
+/// What a change does to the services that have a usable instance on its node, in the order of writing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Effect {
+    NoLoss,
+    /// The node loses one service and gains another. Such nodes may depend on each other, so they are written together.
+    Exchange,
+    Loss,
 }
 
 /// Two versions of a node; `None` where it does not exist.
@@ -27,8 +35,7 @@ pub(super) struct NodeChange<'a> {
 }
 
 impl<'a> NodeChange<'a> {
-    /// Whether the node itself or its own checks change.
-    pub(super) fn changes_head(self) -> bool {
+    fn changes_head(self) -> bool {
         self.old.map(ExternalNode::head) != self.new.map(ExternalNode::head)
     }
 
@@ -42,6 +49,22 @@ impl<'a> NodeChange<'a> {
             || self.old.zip(self.new).is_some_and(moves)
     }
 
+    fn stored_checks(self) -> BTreeMap<String, &'a Check> {
+        self.old.map(ExternalNode::checks_by_id).unwrap_or_default()
+    }
+
+    fn is_added(self, id: &str) -> bool {
+        self.old.is_none_or(|old| !old.services.contains_key(id))
+    }
+
+    /// Whether the node itself or its own checks change, or a new instance takes over a check.
+    pub(super) fn needs_node_write(self) -> bool {
+        let stored = self.stored_checks();
+        let mut checks = self.new.into_iter().flat_map(|new| new.checks.keys());
+        self.changes_head()
+            || checks.any(|(owner, id)| !owner.is_empty() && self.is_added(owner) && stored.contains_key(id))
+    }
+
     /// The services whose instances or proxies change.
     pub(super) fn services(self) -> BTreeSet<String> {
         let instances = self.old.into_iter().chain(self.new).flat_map(|node| &node.services);
@@ -51,70 +74,125 @@ impl<'a> NodeChange<'a> {
             .collect()
     }
 
-    /// `results`: those of all nodes, as the plan has read them.
-    pub(super) fn requests(self, results: &Results<'_>) -> Requests {
-        let mut requests = Requests::default();
+    pub(super) fn effect(self, results: &Results<'_>) -> Effect {
+        let before = usable_services(self.old, |_, check| check.status);
+        let after = usable_services(self.new, |node, check| results.find(node, check).unwrap_or(check).status);
+        match (before.is_subset(&after), after.is_subset(&before)) {
+            (true, _) => Effect::NoLoss,
+            (false, false) => Effect::Exchange,
+            (false, true) => Effect::Loss,
+        }
+    }
+
+    /// `planned`: the results of all nodes, as the plan has read them.
+    pub(super) fn writes(self, planned: &Results<'_>) -> Writes {
+        let mut writes = Writes::default();
         let Some(new) = self.new else {
-            requests.withdrawals.extend(self.old.map(|old| deregistration(old, "Node", old.name())));
-            return requests;
+            writes.groups.extend(self.old.map(|old| vec![operation("Node", "delete", json!({"Node": old.name()}))]));
+            return writes;
         };
 
         let latest = Results::of(self.old);
-        let results = [&latest, results];
-        let moves = self.old.is_some_and(|old| old.node.address != new.node.address);
-        let mut at_new_address = Vec::new();
+        let checks = CheckChange {
+            change: self,
+            new,
+            stored: self.stored_checks(),
+            kept: new.checks_by_id(),
+            results: [&latest, planned],
+        };
+        let service_operation = |verb, row| json!({"Service": {"Verb": verb, "Node": new.name(), "Service": row}});
+        let adds_only = !self.needs_node_write();
+        for (id, service) in new.services.iter().filter(|(id, _)| self.changes_instance(id)) {
+            let row = json!(WireService::of(service));
+            if adds_only && self.is_added(id) {
+                let rows = checks.rows(id);
+                writes
+                    .registrations
+                    .push(json!({"Node": new.name(), "SkipNodeUpdate": true, "Service": row, "Checks": rows}));
+            } else {
+                writes.groups.push([vec![service_operation("set", row)], checks.operations(id)].concat());
+            }
+        }
+
+        let stored = self.old.into_iter().flat_map(|old| &old.services);
+        let removed = stored.filter(|(id, _)| !new.services.contains_key(*id));
+        writes
+            .groups
+            .extend(removed.map(|(_, service)| vec![service_operation("delete", json!({"ID": &*service.id}))]));
+
         if self.changes_head() {
             let Node { id, name, address, tagged_addresses, meta, .. } = &new.node;
-            let head = json!({"ID": id, "Node": &**name, "Address": address, "TaggedAddresses": tagged_addresses, "NodeMeta": meta});
-            let list = if moves { &mut at_new_address } else { &mut requests.additions };
-            list.extend(self.write(new, head, "", results));
+            let row = json!({"ID": id, "Node": &**name, "Address": address, "TaggedAddresses": tagged_addresses, "Meta": meta});
+            let ping = self.ping(new, planned).map(|check| operation("Check", "set", json!(WireCheck::from(&check))));
+            let head = [vec![operation("Node", "set", row)], checks.operations(""), Vec::from_iter(ping)].concat();
+            // The instances must lose the results of the old address before their node has the new one.
+            writes.groups.insert(if self.old.is_some() { writes.groups.len() } else { 0 }, head);
         }
-
-        for (id, service) in new.services.iter().filter(|(id, _)| self.changes_instance(id)) {
-            let has_node_address = moves && service.address.is_empty();
-            let is_critical = |check| with_result(new, check, results).status == Status::Critical;
-            let list = match self.old.is_some_and(|old| old.services.contains_key(id)) {
-                true if has_node_address || new.checks_of(id).any(is_critical) => &mut requests.withdrawals,
-                false if has_node_address => &mut at_new_address,
-                _ => &mut requests.additions,
-            };
-            let body = json!({"Node": new.name(), "SkipNodeUpdate": true, "Service": WireService::of(service)});
-            list.extend(self.write(new, body, id, results));
-        }
-
-        let removed =
-            self.old.into_iter().flat_map(|old| &old.services).filter(|(id, _)| !new.services.contains_key(*id));
-        requests.withdrawals.extend(removed.map(|(_, service)| deregistration(new, "ServiceID", &service.id)));
-        // An instance must lose the results of its old address before its node has the new one.
-        requests.withdrawals.extend(at_new_address);
-        requests
+        writes
     }
 
-    /// Registers the node or an instance together with its checks, and then removes its other checks.
-    fn write(self, new: &'a ExternalNode, mut body: Value, id: &str, results: [&Results<'_>; 2]) -> Vec<Request> {
-        let changed = new.checks_of(id).map(|check| with_result(new, check, results)).filter(|check| {
-            let stored = self.old.and_then(|old| old.checks.get(&check.id.folded()));
-            !stored.is_some_and(|stored| {
+    /// The check of monitors' pings, if the node has a new address or name. Its target is that address.
+    fn ping(self, new: &ExternalNode, results: &Results<'_>) -> Option<Check> {
+        if !new.is_pinged() || self.old.is_some_and(|old| old.node.address == new.node.address) {
+            return None;
+        }
+        let unmeasured =
+            || Some(Check { status: Status::Critical, output: String::new(), ..self.old?.ping.as_deref()?.clone() });
+        let check = results.ping(&new.node.address).cloned().or_else(unmeasured)?;
+        Some(Check { node: new.node.name.clone(), ..check })
+    }
+}
+
+/// The checks of both versions of a node, by their folded IDs.
+struct CheckChange<'a> {
+    change: NodeChange<'a>,
+    new: &'a ExternalNode,
+    stored: BTreeMap<String, &'a Check>,
+    kept: BTreeMap<String, &'a Check>,
+    /// The latest first.
+    results: [&'a Results<'a>; 2],
+}
+
+impl CheckChange<'_> {
+    /// The changed checks of an instance or of the node. Each has the result of its target, or else the status of its
+    /// definition.
+    fn rows(&self, owner: &str) -> Vec<Value> {
+        let with_results = self.new.checks_of(owner).map(|check| {
+            let measured = self.results.iter().find_map(|results| results.find(self.new, check)).unwrap_or(check);
+            let node = self.new.node.name.clone();
+            Check { node, status: measured.status, output: measured.output.clone(), ..check.clone() }
+        });
+        let is_stored = |check: &Check| {
+            self.stored.get(&*check.id.folded()).is_some_and(|stored| {
                 is_same_check(stored, check) && (stored.status, &stored.output) == (check.status, &check.output)
             })
-        });
-        body["Checks"] = changed.map(|check| json!(WireCheck::from(&check))).collect();
+        };
+        with_results.filter(|check| !is_stored(check)).map(|check| json!(WireCheck::from(&check))).collect()
+    }
 
-        let former = self.old.into_iter().flat_map(|old| old.checks_of(id));
-        let removed = former.filter(|check| !new.checks.contains_key(&check.id.folded()));
-        let removals = removed.map(|check| deregistration(new, "CheckID", &check.id));
-        [Request::put("/v1/catalog/register").json(&body)].into_iter().chain(removals).collect()
+    fn operations(&self, owner: &str) -> Vec<Value> {
+        let former = self.change.old.into_iter().flat_map(|old| old.checks_of(owner));
+        let removed = former.filter(|check| !self.kept.contains_key(&*check.id.folded()));
+        let removals =
+            removed.map(|check| operation("Check", "delete", json!({"Node": self.new.name(), "CheckID": &*check.id})));
+        self.rows(owner).into_iter().map(|row| operation("Check", "set", row)).chain(removals).collect()
     }
 }
 
-/// The check with the result that its target has. Without one, it has the status of its definition.
-fn with_result(node: &ExternalNode, check: &Check, results: [&Results<'_>; 2]) -> Check {
-    let measured = results.iter().find_map(|results| results.find(node, check)).unwrap_or(check);
-    Check { node: node.node.name.clone(), status: measured.status, output: measured.output.clone(), ..check.clone() }
+fn operation(kind: &str, verb: &str, row: Value) -> Value {
+    let mut operation = json!({kind: {"Verb": verb}});
+    operation[kind][kind] = row;
+    operation
 }
 
-fn deregistration(node: &ExternalNode, field: &str, id: &str) -> Request {
-    Request::put("/v1/catalog/deregister").json(&json!({"Node": node.name(), field: id}))
+/// The services that have an instance without a critical check on a node.
+fn usable_services(node: Option<&ExternalNode>, status: impl Fn(&ExternalNode, &Check) -> Status) -> BTreeSet<&str> {
+    let Some(node) = node else { return BTreeSet::new() };
+    let passes = |owner| node.checks_of(owner).all(|check| status(node, check) != Status::Critical);
+    if !passes("") {
+        return BTreeSet::new();
+    }
+    node.services.iter().filter(|(id, _)| passes(id)).map(|(_, service)| service.name.as_str()).collect()
 }
 
 pub(super) fn is_same_check(first: &Check, second: &Check) -> bool {

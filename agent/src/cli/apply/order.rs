@@ -63,7 +63,7 @@ pub(super) fn sort(
     }
 
     let intentions = IntentionOrder::new(&plan.steps, allows_by_default)?;
-    plan.steps.sort_by_key(rank);
+    plan.steps.sort_by_cached_key(|step| (rank(step), step.node_change().effect(&plan.results)));
     // Keys are deleted together with the writes of keys, so that watchers see one change.
     let (mut writes, mut deletions): (Vec<_>, Vec<_>) = mem::take(&mut plan.steps)
         .into_iter()

@@ -75,7 +75,8 @@ fn needs(step: &Step<'_>, access: Access) -> Vec<Rule> {
         Kind::Query => names.map(|name| rule(Resource::Query, name)).collect(),
         Kind::Node => {
             let change = step.node_change();
-            let node = (access == Access::Read || change.changes_head()).then(|| rule(Resource::Node, &subject.name));
+            let node =
+                (access == Access::Read || change.needs_node_write()).then(|| rule(Resource::Node, &subject.name));
             change.services().iter().map(|name| rule(Resource::Service, name)).chain(node).collect()
         }
         Kind::Entry(kind) => {

@@ -93,7 +93,7 @@ impl<'a> Plan<'a> {
             declaration.objects.contains_key(id) || declaration.scope.owns(old.object.kind, &old.object.name)
         };
         let nodes = Vec::from_iter(cluster.objects.iter().filter(is_own).filter_map(|(_, old)| old.object.as_node()));
-        let instances = instances_by_address(&nodes);
+        let instances = replaceable_instances(&nodes, declaration);
         let mut plan = Self { results: Results::of(nodes), ..Self::default() };
 
         for (id, declared) in &declaration.objects {
@@ -202,13 +202,21 @@ impl<'a> Plan<'a> {
     }
 }
 
-/// Instances by their service, address and port, which stay when they or their nodes are renamed.
+/// The instances that a new one may replace, by their service, address and port.
 type Instances<'a> = BTreeMap<(&'a str, (&'a str, u16)), &'a Service>;
 
-fn instances_by_address<'a>(nodes: &[&'a ExternalNode]) -> Instances<'a> {
-    let instances =
-        nodes.iter().flat_map(|node| node.services.iter().map(move |(id, service)| (node.address_of(id), service)));
-    instances.map(|(address, service)| ((service.name.as_str(), address), service)).collect()
+/// The stored instances that no file declares under their node and ID at their address.
+fn replaceable_instances<'a>(nodes: &[&'a ExternalNode], declaration: &Declaration) -> Instances<'a> {
+    let mut instances = Instances::new();
+    for node in nodes {
+        let declared =
+            declaration.objects.get(&Id::new(Kind::Node, node.name())).and_then(|found| found.object.as_node());
+        let undeclared = node.services.iter().filter(|(id, _)| {
+            declared.is_none_or(|own| !own.services.contains_key(*id) || own.address_of(id) != node.address_of(id))
+        });
+        instances.extend(undeclared.map(|(id, service)| ((service.name.as_str(), node.address_of(id)), &**service)));
+    }
+    instances
 }
 
 /// What a node becomes by its declaration.

@@ -2,6 +2,7 @@
 
 use ignore::{DirEntry, WalkBuilder};
 use lictor_base::cause::cause;
+use lictor_base::input;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
@@ -47,7 +48,9 @@ pub(super) fn files(root: &Path, purpose: Purpose) -> Result<Vec<DirEntry>, (Pat
             _ if count > ENTRIES_MAX => return Err((root.to_owned(), WalkError::TooMany)),
             Ok(entry) if entry.depth() > DEPTH_MAX + 1 => return Err((entry.into_path(), WalkError::TooDeep)),
             Ok(entry) if entry.file_type().is_some_and(|kind| kind.is_dir()) => {
-                entry.error().map_or(Ok(()), |error| Err(explain(&entry.path().join(IGNORE_FILE), error)))?;
+                if purpose == Purpose::Documents {
+                    check_patterns(&entry)?;
+                }
             }
             Ok(entry) => files.push(entry),
             Err(error) => match explain(root, &error) {
@@ -58,6 +61,17 @@ pub(super) fn files(root: &Path, purpose: Purpose) -> Result<Vec<DirEntry>, (Pat
         }
     }
     Ok(files)
+}
+
+/// The walker skips a file of patterns that it cannot read, so that what it names would be applied.
+fn check_patterns(directory: &DirEntry) -> Result<(), (PathBuf, WalkError)> {
+    let file = directory.path().join(IGNORE_FILE);
+    if file.is_file()
+        && let Err(error) = input::read_utf8(&file)
+    {
+        return Err((file, WalkError::Read(cause(&error))));
+    }
+    directory.error().map_or(Ok(()), |error| Err(explain(&file, error)))
 }
 
 /// `path`: what the error concerns, unless it names another.

@@ -102,13 +102,22 @@ fn of_key(operation: &Operation<'_>, cause: ClientError) -> BatchError {
     BatchError { subject: format!("key {}", printable(operation.key)), cause }
 }
 
-fn transaction_error(batch: &[Operation<'_>], mut cause: ClientError) -> BatchError {
-    if let ClientError::Status { body, .. } = &mut cause
+/// The error of a transaction with the cause of its first failed operation, and the position of that.
+pub(crate) fn explained(mut error: ClientError) -> (ClientError, Option<usize>) {
+    let mut position = None;
+    if let ClientError::Status { body, .. } = &mut error
         && let Ok(Rollback { errors }) = serde_json::from_str(body)
-        && let Some(failure) = errors.into_iter().next()
-        && let Some(operation) = batch.get(failure.op_index)
+        && let Some(failure) = errors.first()
     {
         *body = printable(&failure.what);
+        position = Some(failure.op_index);
+    }
+    (error, position)
+}
+
+fn transaction_error(batch: &[Operation<'_>], error: ClientError) -> BatchError {
+    let (cause, position) = explained(error);
+    if let Some(operation) = position.and_then(|position| batch.get(position)) {
         return of_key(operation, cause);
     }
     BatchError { subject: format!("{} keys from {}", batch.len(), printable(batch[0].key)), cause }

@@ -60,9 +60,9 @@ async fn after_a_lost_response_to_any_write_the_next_run_completes() {
     empty.write("scope.hcl", std::fs::read(full.0.join("scope.hcl")).unwrap());
     empty.put("keys", &keys("shop/", [""; 0], ""));
 
-    // Two requests for the node, two for the keys, and one for each other object. Deleting the node takes one.
-    for last in 1..=9 {
-        for (directory, last) in [(&full, last), (&empty, last.min(8))] {
+    // Two requests for the keys, and one for each other object.
+    for last in 1..=8 {
+        for directory in [&full, &empty] {
             let mut writes = 0;
             let (code, output) = apply_through_relay(&agent, directory, |_| {
                 writes += 1;

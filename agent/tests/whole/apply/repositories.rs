@@ -95,3 +95,33 @@ async fn a_node_of_terraform_is_pruned_only_after_a_file_has_adopted_it() {
     directory.remove("db.json");
     assert_has(&directory.run(&agent, "", "apply -prune", 0), &["- external-node/renamed"]);
 }
+
+#[tokio::test]
+async fn a_result_passes_to_no_other_host_or_service_and_a_ping_follows_its_address() {
+    let cluster = Cluster::new();
+    let agent = dev_agent(&cluster, &[]).await;
+    let directory = Directory::new(&cluster, "nodes");
+    directory.put("scope", &json!({"Kind": "scope", "Owns": ["external-node/*"]}));
+    let apply = async |name: &str, address: &str, status: &str, services: &[&str]| {
+        let url = format!("http://{address}/?probe=ops@example.com");
+        let http = json!({"name": "page", "service_id": "web", "http": url, "header": {"Accept": "a"}, "interval": "1h", "status": status});
+        let services = Vec::from_iter(
+            services.iter().map(|name| json!({"name": name, "check": {"name": "job", "status": status}})),
+        );
+        let meta = json!({"external-probe": "true"});
+        let node = json!({"Kind": "external-node", "Name": name, "Address": address, "Meta": meta, "Services": services, "Checks": [http]});
+        directory.put("node", &node);
+        directory.run(&agent, "", "apply -prune", 0);
+
+        let checks = cluster.json(&agent, &format!("/v1/health/node/{name}")).await;
+        let passing = checks.as_array().unwrap().iter().filter(|check| check["Status"] == "passing");
+        Vec::from_iter(passing.map(|check| check["CheckID"].as_str().unwrap().to_owned())).join(" ")
+    };
+
+    apply("a", "192.0.2.1", "passing", &["web"]).await;
+    let ping =
+        json!({"Node": "a", "SkipNodeUpdate": true, "Check": {"CheckID": "externalNodeHealth", "Status": "passing"}});
+    assert_eq!(cluster.put(&agent, "/v1/catalog/register", ping.to_string()).await.unwrap().0, 200);
+    assert_eq!(apply("b", "192.0.2.1", "", &["web", "db"]).await, "externalNodeHealth page service:web");
+    assert_eq!(apply("b", "192.0.2.2", "", &["web", "db"]).await, "");
+}

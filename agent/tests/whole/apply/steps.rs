@@ -45,15 +45,18 @@ fn observe_steps<T: Send>(agent: &Agent, directory: &Directory, observe: fn(Ipv4
 /// Programs at a few addresses, under random names of nodes, instances and checks.
 fn nodes(rng: &mut Rng) -> Vec<Value> {
     let names = pick(rng, &[["n1", "n2", "n3"], ["n1", "n2", "n0"], ["n1", "n4", "n3"]]);
+    let addresses = pick(rng, &[[10, 20, 30], [10, 20, 30], [20, 10, 30], [11, 20, 1]]);
     let node = |(number, name): (usize, &str)| {
-        let node_address = format!("192.0.2.{}", 10 * (number + 1) + usize::from(rng.below(4) == 0));
+        let node_address = format!("192.0.2.{}", addresses[number]);
         let ids = some(rng, &["db-1", "db-2", "cache-1"]);
-        let services = Vec::from_iter(ids.into_iter().map(|id| {
+        let mut check_ids = ["up", "tcp", "port"];
+        rng.shuffle(&mut check_ids);
+        let services = Vec::from_iter(ids.into_iter().zip(check_ids).map(|(id, check_id)| {
             let service = id.split('-').next().unwrap();
             let address = pick(rng, &["", "192.0.2.1", "192.0.2.2", "192.0.2.3"]);
             let host = if address.is_empty() { &node_address } else { address };
             let port = if service == "db" { 5432 } else { 6379 };
-            let check_id = pick(rng, &[String::new(), format!("{id}-up")]);
+            let check_id = pick(rng, &["", check_id]);
             let mut checks = [
                 json!({"id": check_id, "tcp": format!("{host}:{port}"), "interval": pick(rng, &["5s", "10s"])}),
                 json!({"http": format!("http://{host}:{port}/"), "interval": "5s"}),
