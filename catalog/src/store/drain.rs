@@ -2,7 +2,7 @@
 
 use super::apply::Change;
 use super::{Refusal, Store};
-use crate::command::Register;
+use crate::command::{EDITS_LEVEL, Register};
 use crate::model::{Check, Node, NodeName, Service, ServiceName, Status};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ impl Store {
     /// The services that a drain takes an instance from, each with the number of passing instances that it keeps, up to `limit`.
     ///
     /// An instance with a warning is in DNS answers, so its loss counts. It is not in those of `?passing`, so it does
-    /// not count as remaining.
+    /// not count as remaining. From feature level 18, neither does one whose proxies do not pass.
     fn remaining_without(&self, node: &str, id: &str, limit: u64) -> Vec<(ServiceName, u64)> {
         let is_drained =
             |instance: &Service| *instance.node.folded() == *node && (id.is_empty() || *instance.id.folded() == *id);
@@ -41,12 +41,13 @@ impl Store {
             .filter(|instance| is_drained(instance) && self.status_of(instance) != Status::Critical)
             .map(|instance| (instance.name.folded(), instance.name.clone()))
             .collect();
+        let is_left = |row: &Service| !is_drained(row) && self.status_of(row) == Status::Passing;
+        let limit = limit.try_into().unwrap_or(usize::MAX);
         let remaining = |name: &str| {
-            let others = self.services.of_name(name).filter(|instance| !is_drained(instance));
-            others
-                .filter(|instance| self.status_of(instance) == Status::Passing)
-                .take(limit.try_into().unwrap_or(usize::MAX))
-                .count() as u64
+            if self.feature_level < EDITS_LEVEL || self.services.in_mesh(name).next().is_none() {
+                return self.services.of_name(name).filter(|row| is_left(row)).take(limit).count() as u64;
+            }
+            self.proxied_instances(name).filter(|proxied| !proxied.is(|row| !is_left(row))).take(limit).count() as u64
         };
         affected.into_iter().map(|(key, name)| (name, remaining(&key))).collect()
     }

@@ -15,7 +15,7 @@ pub(crate) struct ProxiedInstance<'a> {
 
 impl<'a> ProxiedInstance<'a> {
     /// Whether the instance has this state, or it has proxies and all of them do.
-    fn is(&self, has_state: impl Fn(&Service) -> bool) -> bool {
+    pub(super) fn is(&self, has_state: impl Fn(&Service) -> bool) -> bool {
         has_state(self.instance) || (!self.proxies.is_empty() && self.proxies.iter().all(|proxy| has_state(proxy)))
     }
 
@@ -42,10 +42,29 @@ impl Service {
     pub(crate) fn is_proxy(&self) -> bool {
         self.kind == ServiceKind::ConnectProxy
     }
+}
 
-    /// The folded ID of the instance that a proxy names. It is empty if the proxy serves any on its node.
-    fn destination_id(&self) -> String {
-        Proxy::of(self).map(|proxy| folded(&proxy.destination_service_id).into_owned()).unwrap_or_default()
+/// The instance on its node that a proxy stands for.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Destination {
+    /// By its folded ID.
+    Id(String),
+    Port(u16),
+    Any,
+}
+
+impl Destination {
+    fn of_proxy(row: &Service) -> Self {
+        match Proxy::of(row).unwrap_or_default() {
+            Proxy { destination_service_id: id, .. } if !id.is_empty() => Self::Id(folded(&id).into_owned()),
+            Proxy { local_service_port: 0, .. } => Self::Any,
+            Proxy { local_service_port: port, .. } => Self::Port(port),
+        }
+    }
+
+    /// Each way to name an instance, the most exact first.
+    fn of_instance(instance: &Service) -> [Self; 3] {
+        [Self::Id(folded(&instance.id).into_owned()), Self::Port(instance.port), Self::Any]
     }
 }
 
@@ -54,9 +73,12 @@ impl Store {
     pub fn instance_behind<'a>(&'a self, row: &'a Arc<Service>) -> &'a Arc<Service> {
         let Some(destination) = Proxy::destination_of(row) else { return row };
         let is_of_destination = |instance: &&Arc<Service>| folded(&instance.name) == folded(&destination);
-        let instance = match &*row.destination_id() {
-            "" => self.services_of(&row.node).find(is_of_destination),
-            id => self.service(&row.node, id).filter(is_of_destination),
+        let instance = match Destination::of_proxy(row) {
+            Destination::Id(id) => self.service(&row.node, &id).filter(is_of_destination),
+            other => {
+                let mut instances = self.services_of(&row.node).filter(is_of_destination);
+                instances.find(|instance| Destination::of_instance(instance).contains(&other))
+            }
         };
         instance.unwrap_or(row)
     }
@@ -70,15 +92,15 @@ impl Store {
 
         // The settings of a proxy are text, so those on one node are decoded once.
         let mut node = None;
-        let mut by_id = BTreeMap::<_, Vec<_>>::new();
+        let mut on_node = BTreeMap::<_, Vec<_>>::new();
         let paired = instances.map(move |instance| {
             if has_proxies && node.replace(&instance.node) != Some(&instance.node) {
-                by_id.clear();
+                on_node.clear();
                 for proxy in self.services.in_mesh_on(name, &instance.node.folded()).filter(|row| row.is_proxy()) {
-                    by_id.entry(proxy.destination_id()).or_default().push(proxy);
+                    on_node.entry(Destination::of_proxy(proxy)).or_default().push(proxy);
                 }
             }
-            let proxies = by_id.get(&*folded(&instance.id)).or_else(|| by_id.get(""));
+            let proxies = Destination::of_instance(instance).iter().find_map(|destination| on_node.get(destination));
             ProxiedInstance { instance, proxies: proxies.cloned().unwrap_or_default() }
         });
         paired.chain(lone_proxies.map(|instance| ProxiedInstance { instance, proxies: Vec::new() }))
