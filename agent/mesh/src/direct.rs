@@ -151,30 +151,25 @@ fn candidates(members: &Data, proxies: &Data) -> Result<Vec<Member>, Arc<str>> {
 struct Sources {
     members: Resource,
     proxies: Resource,
-    /// A request that is denied unless the token may read the service's sidecars.
-    permission: Request,
 }
 
 impl Sources {
     fn new(members: Resource, service: &str) -> Self {
-        let datacenter = members.remote().cloned();
-        let permission = Resource::Proxies(format!("{service}-sidecar-proxy"), datacenter.clone()).request();
-        Self { members, proxies: Resource::Proxies(service.to_owned(), datacenter), permission }
+        Self { proxies: Resource::Proxies(service.to_owned(), members.remote().cloned()), members }
     }
 
     /// Reads the candidates from the leader. The proxies come first: an instance that has lost its proxy by being deregistered
     /// is then missing too.
     async fn confirm(&self, agent: &impl Agent) -> Result<Vec<Member>, ClientError> {
         // An anonymous caller is not told that rows are hidden, and a local token is anonymous in other datacenters.
-        agent.send(self.permission.clone()).await?.success()?;
-        let proxies = read(agent, &self.proxies).await?;
-        let members = read(agent, &self.members).await?;
+        let proxies = read(agent, &self.proxies, self.proxies.request().query("lictor-marked", "")).await?;
+        let members = read(agent, &self.members, self.members.request()).await?;
         candidates(&members, &proxies).map_err(|reason| ClientError::Unavailable(reason.to_string()))
     }
 }
 
-async fn read(agent: &impl Agent, resource: &Resource) -> Result<Data, ClientError> {
-    let response = agent.send(resource.request().query("consistent", "")).await?.success()?;
+async fn read(agent: &impl Agent, resource: &Resource, request: Request) -> Result<Data, ClientError> {
+    let response = agent.send(request.query("consistent", "")).await?.success()?;
     resource.decode(&response, &mut Buckets::default())
 }
 

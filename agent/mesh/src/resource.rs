@@ -45,6 +45,8 @@ pub enum Resource {
         filter: String,
         connect: bool,
         datacenter: Remote,
+        /// No call leads to them, so their absence is no trouble.
+        is_idle: bool,
     },
     /// The instances of a service that have no proxy. A plain watch of it yields all instances, as [`Data::Members`].
     Direct {
@@ -87,7 +89,15 @@ impl Resource {
         } else {
             filter.to_owned()
         };
-        Self::Instances { service: service.to_owned(), tag: None, filter, connect, datacenter }
+        Self::Instances { service: service.to_owned(), tag: None, filter, connect, datacenter, is_idle: false }
+    }
+
+    /// The same instances, for a target that gets no traffic.
+    pub(crate) fn idle(mut self) -> Self {
+        if let Self::Instances { is_idle, .. } = &mut self {
+            *is_idle = true;
+        }
+        self
     }
 
     /// The other datacenter that it is read from.
@@ -130,9 +140,10 @@ impl Resource {
                 let method = if body.is_some() { Method::POST } else { Method::GET };
                 Request { method, body: body.unwrap_or_default(), query, ..get("/v1/discovery-chain/", service) }
             }
-            Self::Instances { service, tag, filter, connect, .. } => {
+            Self::Instances { service, tag, filter, connect, is_idle, .. } => {
                 let path = if *connect { "/v1/health/connect/" } else { "/v1/health/service/" };
                 selecting(get(path, service), tag.as_deref(), filter)
+                    .queries(is_idle.then(|| ("caller", String::new())))
             }
             // An empty caller keeps a target that is never called from being recorded as a missing service.
             Self::Direct { service, tag, filter, .. } => {

@@ -61,6 +61,7 @@ fn watched(responses: &[(u16, u64, &[u16])]) -> (Vec<Option<usize>>, Vec<Option<
         filter: String::new(),
         connect: true,
         datacenter: None,
+        is_idle: false,
     };
     let values = ready(&mut pin!(watch(&script, resource)));
     let size = |data| if let Data::Instances(instances, _) = data { Some(instances.len()) } else { None };
@@ -296,6 +297,7 @@ fn a_silent_datacenter_is_reported_once_and_a_lost_one_keeps_its_instances() {
             filter: String::new(),
             connect: true,
             datacenter,
+            is_idle: false,
         };
         let values = ready(&mut pin!(watch(&script, resource)));
         let is_outdated =
@@ -483,4 +485,21 @@ fn implicit_upstreams_stay_within_the_clusters_of_a_stream() {
     let targets = BTreeMap::from_iter((0..4096).map(|id| (id, json!({"Service": "db", "Datacenter": "dc1"}))));
     api.set("discovery-chain/db", json!({"Chain": {"Targets": targets}}));
     assert_eq!(ready(&mut pin!(api.follow().map(destinations))), ["api[1] *"]);
+}
+
+#[test]
+fn a_target_without_traffic_is_read_for_no_caller() {
+    let resolver = |target| json!({"Resolver": {"Target": target}});
+    let chain = json!({"StartNode": "router", "Nodes": {
+        "router": {"Routes": [{"Definition": {"Match": {"HTTP": {"PathPrefix": "/"}}}, "NextNode": "split"}, {"NextNode": "own"}]},
+        "split": {"Splits": [{"Weight": 100, "NextNode": "stable"}, {"Weight": 0, "NextNode": "canary"}]},
+        "stable": {"Resolver": {"Target": "stable", "Failover": {"Targets": ["standby"]}}},
+        "canary": resolver("canary"), "own": resolver("own"),
+    }});
+    let (chain, _): (lictor_catalog::mesh::Chain, _) = lictor_notation::weak::decode(&chain).unwrap();
+    assert_eq!(Vec::from_iter(chain.reachable_targets()), ["stable", "standby"]);
+
+    let resource = Resource::instances("canary", "", true, None);
+    assert_eq!(resource.request().query, []);
+    assert_eq!(resource.idle().request().query, [("caller", String::new())]);
 }

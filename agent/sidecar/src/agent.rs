@@ -18,7 +18,9 @@ pub(crate) struct MeshLookups<'a, A> {
 
 impl<A: Agent> Agent for MeshLookups<'_, A> {
     fn send(&self, request: Request) -> impl Future<Output = Result<Response, ClientError>> {
-        let caller = if request.path.starts_with("/v1/health/") { self.caller } else { None };
+        let is_lookup =
+            request.path.starts_with("/v1/health/") && request.query.iter().all(|(name, _)| *name != "caller");
+        let caller = if is_lookup { self.caller } else { None };
         self.agent.send(request.queries(caller.map(|name| ("caller", name.to_owned()))))
     }
 

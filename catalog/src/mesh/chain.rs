@@ -4,7 +4,7 @@ use super::{
     EnvoyExtension, LoadBalancer, MeshGateway, Meta, NanoDuration, Route, Split, Subset, TextDuration,
     TransparentProxy, Weight,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 document! {
     /// How one service is reached.
@@ -101,9 +101,40 @@ impl ChainNode {
     pub fn successors(&self) -> impl Iterator<Item = &String> {
         self.routes.iter().map(|route| &route.next_node).chain(self.splits.iter().map(|split| &split.next_node))
     }
+
+    /// The routes up to the first that matches every request.
+    pub fn reachable_routes(&self) -> &[ChainRoute] {
+        let last = self.routes.iter().position(|route| route.definition.matches_all());
+        &self.routes[..last.map_or(self.routes.len(), |last| last + 1)]
+    }
+
+    /// The splits that have a share.
+    pub fn weighted_splits(&self) -> impl Iterator<Item = &ChainSplit> {
+        self.splits.iter().filter(|split| split.weight.0 > 0)
+    }
 }
 
 impl Chain {
+    /// The IDs of the targets that calls can reach, also by a failover.
+    pub fn reachable_targets(&self) -> BTreeSet<&String> {
+        let mut targets = BTreeSet::new();
+        let mut visited = BTreeSet::new();
+        let mut pending = vec![&self.start_node];
+        while let Some(key) = pending.pop() {
+            let Some(node) = self.nodes.get(key) else { continue };
+            if !visited.insert(key) {
+                continue;
+            }
+            pending.extend(node.reachable_routes().iter().map(|route| &route.next_node));
+            pending.extend(node.weighted_splits().map(|split| &split.next_node));
+            if let Some(resolver) = &node.resolver {
+                targets.insert(&resolver.target);
+                targets.extend(resolver.failover.iter().flat_map(|failover| &failover.targets));
+            }
+        }
+        targets
+    }
+
     /// Whether an override has changed its protocol. `connect_timeout` is that of the overrides it was requested with.
     pub fn has_other_protocol(&self, connect_timeout: TextDuration) -> bool {
         // Only the hash shows which overrides had an effect, so it is compared with each that leaves the protocol.

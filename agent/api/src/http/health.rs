@@ -3,6 +3,7 @@
 use super::{Context, options, require_name};
 use crate::call::filter::shape;
 use crate::call::{Call, Encoding, Form, Plan, Reply};
+use lictor_catalog::acl::Resource;
 use lictor_catalog::query::Origin;
 use lictor_catalog::{Query, Status};
 use std::sync::Arc;
@@ -35,6 +36,10 @@ pub(crate) fn service(context: &Context<'_>, call: &Call, rest: &str) -> Result<
 
 /// The proxies, native instances and terminating gateways of a service, with their checks.
 pub(crate) fn native(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
+    let caller = context.speaker;
+    if call.params.has("lictor-marked") && !caller.hears_of_filters() && !caller.may.reads_all(Resource::Service) {
+        return Err(Reply::text(403, "Permission denied: without a token, some proxies may be hidden unnoticed"));
+    }
     super::mesh::endpoints(context, call, rest, Origin::Mesh, true)
 }
 

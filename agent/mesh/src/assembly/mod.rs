@@ -305,8 +305,10 @@ impl<'a> Assembly<'a> {
         let chain = read!(self, Resource::Chain { service: service.to_owned(), overrides, datacenter }, Chain);
         let Some(chain) = self.optional(chain)? else { return Ok(None) };
         let mut unknown = BTreeSet::new();
+        let reachable = chain.reachable_targets();
         let instances = all(chain.targets.iter().map(|(id, target)| {
-            Ok((id.clone(), self.tracking_unknown(id, &mut unknown, |this| this.target(target, context))?))
+            let read = |this: &mut Self| this.target(target, reachable.contains(id), context);
+            Ok((id.clone(), self.tracking_unknown(id, &mut unknown, read)?))
         }));
         let mut direct: BTreeMap<_, _> =
             all(chain.targets.iter().map(|(id, target)| Ok((id.clone(), self.direct_instances(target, context)?))))?;
@@ -315,7 +317,12 @@ impl<'a> Assembly<'a> {
     }
 
     /// What a proxy connects to for this target.
-    fn target(&mut self, target: &ChainTarget, context: &UpstreamContext<'_>) -> Result<Instances, AssemblyError> {
+    fn target(
+        &mut self,
+        target: &ChainTarget,
+        is_reachable: bool,
+        context: &UpstreamContext<'_>,
+    ) -> Result<Instances, AssemblyError> {
         let remote = context.remote(&target.datacenter);
         // The gateways on the way, from the last to the first.
         let hops = match &*target.mesh_gateway.mode {
@@ -330,7 +337,8 @@ impl<'a> Assembly<'a> {
             _ => return Ok(self.warn_unreachable(target, "set MeshGateway.Mode to local, remote or none")),
         };
 
-        let mut instances = self.instances(&target.service, &target.subset.filter, true, remote)?;
+        let resource = Resource::instances(&target.service, &target.subset.filter, true, remote);
+        let mut instances = self.list(if is_reachable { resource } else { resource.idle() })?;
         for (side, gateways) in hops {
             let Some(gateways) = gateways? else { continue };
             if gateways.is_empty() {
@@ -356,7 +364,10 @@ impl<'a> Assembly<'a> {
         connect: bool,
         datacenter: Remote,
     ) -> Result<Instances, AssemblyError> {
-        let resource = Resource::instances(service, filter, connect, datacenter);
+        self.list(Resource::instances(service, filter, connect, datacenter))
+    }
+
+    fn list(&mut self, resource: Resource) -> Result<Instances, AssemblyError> {
         let instances = read!(self, resource, Instances);
         Ok(self.optional(instances)?.unwrap_or_default())
     }

@@ -95,7 +95,7 @@ pub(super) fn examine(client: &Client, chain: &Chain, caller: Option<Caller<'_>>
         let note = |finding: Finding| {
             format!("{caller} has no proxy. Through the mesh, its calls would be denied: {}.", finding.cause)
         };
-        report.notes.extend(report.findings.drain(count..).map(note));
+        report.notes.extend(BTreeSet::from_iter(report.findings.drain(count..).map(note)));
     }
 }
 
@@ -110,15 +110,12 @@ fn resolvers(chain: &Chain) -> Vec<(&ChainResolver, Vec<String>)> {
             shares.extend((!path.is_empty()).then(|| path.join(" of ")));
         } else if path.len() < DEPTH_MAX {
             let entry = node.name.trim_end_matches(".default");
-            for (number, route) in (1..).zip(&node.routes) {
+            for (number, route) in (1..).zip(node.reachable_routes()) {
                 let name = if number == node.routes.len() { "no route".to_owned() } else { format!("route {number}") };
                 let share = format!("the requests that match {name} in the service-router {entry:?}");
                 pending.push((&route.next_node, vec![share]));
-                if route.definition.matches_all() {
-                    break;
-                }
             }
-            for split in node.splits.iter().filter(|split| split.weight.0 > 0) {
+            for split in node.weighted_splits() {
                 let share = format!("{} % (service-splitter {entry:?})", f64::from(split.weight.0) / 100.0);
                 let whole = path.first().map_or("the requests", String::as_str);
                 pending.push((&split.next_node, vec![share, whole.to_owned()]));
@@ -231,7 +228,8 @@ fn empty_target(name: &str, shares: &[String], reasons: Vec<String>) -> Finding 
     let new = if shares.is_empty() { Finding::critical } else { Finding::warning };
     let share = if shares.is_empty() { "all calls".to_owned() } else { shares.join(", and ") };
     let cause = cause_lines([format!("{name} gets {share}")].into_iter().chain(reasons));
-    let remedy = "Start an instance of the target, correct the filter, or send its share elsewhere. Filters are \
+    let remedy = "Start an instance of the target with a proxy, end its maintenance, correct the filter, or send its share \
+                  elsewhere. Filters are \
                   case-sensitive, and apply to the proxies, which inherit the tags and metadata of their services.";
     new("empty-target", &format!("Calls to {name} reach no instance"), cause, remedy)
 }

@@ -235,6 +235,11 @@ pub(crate) const CALLER: &[Param] = &[Param::new(
     Text,
     "The local service that makes this read, for the list of dependencies. The token must be able to register it. If empty, no dependency is recorded.",
 )];
+pub(crate) const MARKED: &[Param] = &[Param::new(
+    "lictor-marked",
+    Switch,
+    "Refuses an anonymous caller that may not read all services, since its response would not be marked as filtered.",
+)];
 pub(crate) const PASSING: &[Param] = &[Param::new(
     "passing",
     Switch,

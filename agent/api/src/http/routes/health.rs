@@ -27,7 +27,16 @@ pub(super) const ROUTES: &[Route] = &[
     get("/v1/health/connect/{service}", ReadTersely(Resource::Service), Catalog, health::native)
         .says(
             "The proxies, native instances and terminating gateways of a service, each with its node and its checks",
-            &[param::READ, param::FILTER, param::NEAR, param::META, param::TAG, param::PASSING, param::CALLER],
+            &[
+                param::READ,
+                param::FILTER,
+                param::NEAR,
+                param::META,
+                param::TAG,
+                param::PASSING,
+                param::CALLER,
+                param::MARKED,
+            ],
             list::<HealthEntry<'_>>(),
         )
         .with(&[NoIndex, Discovery, MeshDependency, ServerCache, ClientCache, ManyNodes]),

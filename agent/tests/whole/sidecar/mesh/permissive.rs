@@ -192,3 +192,18 @@ async fn a_proxy_that_the_token_may_not_read_is_not_taken_for_none() {
     mesh.responds(9000, "/", 503).await;
     mesh.assert_no_direct_call(CONFIRMATION_TIME).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_anonymous_reader_can_ask_whether_its_list_of_proxies_may_be_incomplete() {
+    let mesh = Mesh::permissive().await;
+    let status = async |query| {
+        mesh.secure.send_request(&mesh.a, "", "GET", &format!("/v1/health/connect/api{query}"), Value::Null).await.0
+    };
+    let rules = r#"service "api" { policy = "read" }"#;
+    mesh.secure.admin_request("PUT", "/v1/acl/policy", json!({"Name": "public", "Rules": rules})).await;
+    let anonymous = "/v1/acl/token/00000000-0000-0000-0000-000000000002";
+    mesh.secure.admin_request("PUT", anonymous, json!({"Policies": [{"Name": "public"}]})).await;
+
+    until("the policy", async || (status("").await == 200).then_some(())).await;
+    assert_eq!(status("?lictor-marked").await, 403);
+}
