@@ -168,9 +168,13 @@ impl Exchange {
         mut lease: Lease,
         sender: Sender,
         idle: Option<IdleTimer>,
-        response: Response<Body>,
+        mut response: Response<Body>,
         upgrade: &mut Option<(OnUpgrade, Owner)>,
     ) -> Response<Body> {
+        // Only a proxy may say that its program is unreachable.
+        if response.status() == StatusCode::SERVICE_UNAVAILABLE && !lease.endpoint.has_tls() {
+            response.headers_mut().remove(PROGRAM_UNREACHABLE);
+        }
         let error = response_error(&response).map(error_outcome);
         let (mut head, mut body) = response.into_parts();
         if let Some(access) = &mut lease.access {

@@ -1,5 +1,6 @@
 //! Follows the calls that a failing service makes, to the services that are down or that the calls do not reach.
 
+use super::calls::{describe, is_intended_denial};
 use super::report::{Finding, Report, cause_lines};
 use super::service::LISTED_MAX;
 use crate::cli::client::Client;
@@ -15,23 +16,38 @@ const SYMPTOMS: [&str; 4] =
 /// The called services of each caller, by folded names.
 type Calls = BTreeMap<String, BTreeSet<String>>;
 
-/// Puts the causes before the other findings, the most distant first. For a service that works, they are notes.
+/// Puts the causes before the other findings, the most distant first. For a service that works, and whose
+/// calls do, they are notes.
 pub(super) fn examine(client: &Client, service: &str, troubles: &[WireTrouble], report: &mut Report) {
-    if !troubles.iter().any(|trouble| is_cause(trouble) && !trouble.service.eq_ignore_ascii_case(service)) {
-        return;
-    }
+    // Reports are optional, so an error only leaves them out. A service in another datacenter has its name only.
+    let mut flows = traffic::read(client, None, None).map(|traffic| traffic.rows).unwrap_or_default();
+    flows.retain(|flow| flow.failing && !flow.to.contains('@') && !is_intended_denial(flow));
 
     let mut calls = Calls::new();
-    for (caller, callee) in identified_lookups(troubles).chain(failing_calls(client)) {
+    let reported = flows.iter().map(|flow| (flow.from.clone(), flow.service.clone()));
+    for (caller, callee) in identified_lookups(troubles).chain(reported) {
         calls.entry(folded(&caller).into_owned()).or_default().insert(folded(&callee).into_owned());
     }
-    let causes = causes(&folded(service), &calls, troubles).into_iter().rev().take(LISTED_MAX);
+    let mut causes = Vec::from_iter(causes(&folded(service), &calls, troubles).into_iter().rev().take(LISTED_MAX));
 
-    if report.findings.iter().any(|finding| SYMPTOMS.contains(&&*finding.name)) {
+    let own = Vec::from_iter(flows.iter().filter(|flow| flow.from.eq_ignore_ascii_case(service)).take(LISTED_MAX));
+    if causes.is_empty()
+        && let Some(first) = own.first()
+    {
+        let cause = cause_lines(own.iter().copied().map(describe));
+        let remedy = command(service, &first.service);
+        causes.push(Finding::warning("callee-failing", &format!("The calls of {service} fail"), cause, remedy));
+    }
+
+    if !own.is_empty() || report.findings.iter().any(|finding| SYMPTOMS.contains(&&*finding.name)) {
         report.findings.splice(..0, causes);
     } else {
-        report.notes.extend(causes.map(|finding| format!("{}. {}", finding.title, finding.remedy)));
+        report.notes.extend(causes.iter().map(|finding| format!("{}. {}", finding.title, finding.remedy)));
     }
+}
+
+fn command(caller: &str, callee: &str) -> String {
+    format!("Begin with `lictor doctor -from={} {}`.", argument(caller), argument(callee))
 }
 
 fn is_cause(trouble: &WireTrouble) -> bool {
@@ -48,13 +64,6 @@ fn identified_lookups(troubles: &[WireTrouble]) -> impl Iterator<Item = (String,
         let callers = trouble.asked_by.iter().filter(|caller| !trouble.probably_asked_by.contains(caller));
         callers.map(|caller| (caller.clone(), trouble.service.clone()))
     })
-}
-
-/// Reports are optional, so an error only leaves them out.
-fn failing_calls(client: &Client) -> impl Iterator<Item = (String, String)> {
-    let flows = traffic::read(client, None, None).into_iter().flat_map(|traffic| traffic.rows);
-    // A service in another datacenter has its name only.
-    flows.filter(|flow| flow.failing && !flow.to.contains('@')).map(|flow| (flow.from, flow.service))
 }
 
 /// The causes that calls from `service` lead to, the nearest first.
@@ -85,8 +94,7 @@ fn finding(caller: &str, path: &str, trouble: &WireTrouble) -> Finding {
 
     let title = format!("{callee}, which {caller} calls, is {state}");
     let cause = cause_lines([format!("{path} {callee}"), format!("{}: {}", trouble.check, trouble.output)]);
-    let remedy = format!("Begin with `lictor doctor -from={} {}`.", argument(caller), argument(callee));
-    Finding::critical("callee-failing", &title, cause, remedy).of(callee)
+    Finding::critical("callee-failing", &title, cause, command(caller, callee)).of(callee)
 }
 
 #[cfg(test)]

@@ -63,7 +63,9 @@ pub(super) fn examine_traffic(
 
 /// A slow instance is only a note, since its version or its requests may differ from those of the others.
 fn slow_instance(instances: &[WireCalledInstance]) -> Option<String> {
-    let measured = instances.iter().filter_map(|instance| Some((instance.latency?, instance)));
+    // The time of a failed attempt is no time of a response.
+    let responding = instances.iter().filter(|instance| instance.error_share < 0.5);
+    let measured = responding.filter_map(|instance| Some((instance.latency?, instance)));
     let fastest = measured.clone().map(|(latency, _)| latency).reduce(f64::min)?;
     let (slowest, WireCalledInstance { id, node, address, .. }) = measured.max_by(|a, b| a.0.total_cmp(&b.0))?;
 
@@ -96,7 +98,7 @@ fn add_known_causes(flows: &[WireFlow], report: &mut Report) {
     }
 }
 
-fn describe(flow: &WireFlow) -> String {
+pub(super) fn describe(flow: &WireFlow) -> String {
     let source = if flow.from.is_empty() { &flow.from_node } else { &flow.from };
     // Without the caller's report, its other calls are unknown.
     let share = 100.0 * flow.rates.failure_share();
@@ -104,11 +106,18 @@ fn describe(flow: &WireFlow) -> String {
     format!("{extent}calls from {source} to {}: {}", flow.to, flow.last_failure)
 }
 
-/// The finding for failures that nothing else explains. Without a caller, denials count only if `troubles` warns of them.
+fn is_denied(flow: &WireFlow) -> bool {
+    flow.rates.denied > flow.rates.undelivered + flow.rates.server_errors
+}
+
+/// Whether most failures are denials of which `troubles` does not warn.
+pub(super) fn is_intended_denial(flow: &WireFlow) -> bool {
+    is_denied(flow) && !flow.warning
+}
+
+/// The finding for failures that nothing else explains. Intended denials count only for a named caller.
 fn failing_calls(flows: &[WireFlow], caller: Option<&str>) -> Option<Finding> {
-    let is_denied = |flow: &WireFlow| flow.rates.denied > flow.rates.undelivered + flow.rates.server_errors;
-    let mut failing =
-        flows.iter().filter(|flow| flow.failing && (caller.is_some() || flow.warning || !is_denied(flow)));
+    let mut failing = flows.iter().filter(|flow| flow.failing && (caller.is_some() || !is_intended_denial(flow)));
     let lines = Vec::from_iter(failing.clone().map(describe));
     let denial_remedy = "`lictor doctor -from=CALLER SERVICE` names the deciding intention.";
     let remedy = "`lictor traffic SERVICE` names the instances that fail most. Read their logs and that of the caller's \

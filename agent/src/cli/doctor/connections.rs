@@ -101,14 +101,20 @@ fn examine_outside_mesh(
         trouble.condition == WireTrouble::CALLS_UNDELIVERED
             && trouble.asked_by.iter().any(|name| name.eq_ignore_ascii_case(caller.name))
     };
+    let is_permissive = chain::is_permissive(client, name);
     let needs_proxy = caller.path == Path::Mesh
-        && !chain::is_permissive(client, name)
+        && !is_permissive
         && (subject.own_troubles().any(is_undelivered) || caller.has_upstream(client, name));
     if needs_proxy {
         let cause = format!("{} calls it through the mesh, and no instance of {name} has a proxy", caller.name);
         let remedy =
             format!("{ENTER_MESH}. Until then, MutualTLSMode = \"permissive\" lets sidecars call them directly.");
         report.add(Finding::critical("outside-mesh", &format!("{name} is outside the mesh"), cause, remedy));
+    } else if caller.path == Path::Mesh && is_permissive {
+        let condition = format!("its token may read {name} and {name}-sidecar-proxy");
+        report
+            .notes
+            .push(format!("{name} is permissive and has no proxy. {} calls it directly if {condition}.", caller.name));
     } else {
         report.notes.push(format!("{name} has no proxy, so it is called only directly, and no intention applies."));
     }

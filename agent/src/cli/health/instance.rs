@@ -1,5 +1,6 @@
 //! An instance with its health, as read from either endpoint.
 
+use lictor_api::http::wire::WireTrouble;
 use lictor_catalog::model::{CheckId, Status};
 use lictor_client::rows::{self, Check, HealthEntry};
 use serde::{Deserialize, Serialize, Serializer};
@@ -38,6 +39,20 @@ pub(super) struct FailingCheck {
     status: Status,
     pub(super) notes: String,
     pub(super) output: String,
+}
+
+impl Instance {
+    /// In the mesh, an instance is as usable as its proxy. `trouble` lists it, and is about a check of proxies.
+    pub(super) fn add_failure_of_proxy(&mut self, trouble: &WireTrouble) {
+        let status = Status::parse(&trouble.status).unwrap_or(Status::Critical);
+        if status > self.status {
+            self.status = status;
+            self.since.clone_from(&trouble.since);
+        }
+        let name = format!("{} (proxy)", trouble.check);
+        let output = trouble.output.clone();
+        self.failing_checks.push(FailingCheck { id: CheckId::default(), name, status, notes: String::new(), output });
+    }
 }
 
 fn write_status<S: Serializer>(status: &Status, serializer: S) -> Result<S::Ok, S::Error> {

@@ -101,9 +101,7 @@ impl Selection {
         let lost = troubles.iter().filter(|trouble| trouble.condition == WireTrouble::NO_INSTANCES);
         let is_selected = |name: &String| self.service.as_ref().is_none_or(|own| folded(own) == folded(name));
         let lost = lost.map(|trouble| trouble.service.clone()).filter(is_selected).collect();
-        let of_proxies = troubles.iter().filter(|trouble| trouble.of_proxies);
-        let of_proxies = of_proxies.filter(|trouble| is_selected(&trouble.service)).cloned().collect();
-        Some(Verdicts { health: ServiceHealth::of_services(troubles), lost, of_proxies })
+        Some(Verdicts { health: ServiceHealth::of_services(troubles), lost })
     }
 
     /// The selected instances in a response from [`Self::path`].
@@ -140,6 +138,15 @@ fn add_details(client: &Client, instances: &mut [Instance]) -> Result<(), Client
     Ok(())
 }
 
+fn add_failures_of_proxies(instances: &mut [Instance], troubles: &[WireTrouble]) {
+    for trouble in troubles.iter().filter(|trouble| trouble.of_proxies) {
+        let failing = BTreeSet::from_iter(trouble.instances.iter().map(|instance| (&*instance.node, &*instance.id)));
+        for instance in instances.iter_mut().filter(|instance| failing.contains(&(&*instance.node, &*instance.id))) {
+            instance.add_failure_of_proxy(trouble);
+        }
+    }
+}
+
 /// Whether ACLs may hide instances without a mark on the response, as they do from anonymous callers.
 fn may_hide_silently(client: &Client, troubles: &Troubles, names_datacenter: bool) -> Result<bool, ClientError> {
     #[derive(Deserialize)]
@@ -173,9 +180,13 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let may_hide =
         |troubles: &Troubles| may_hide_silently(&client, troubles, flag_value(matches, "datacenter").is_some());
     let render = |body: &[u8], troubles: &Troubles, is_filtered: bool| -> Result<Output, CommandError> {
-        let instances = selection.instances(&client, body)?;
+        let mut instances = selection.instances(&client, body)?;
+        let verdicts = selection.verdicts(&client, troubles);
+        if verdicts.is_some() && selection.service.is_some() {
+            add_failures_of_proxies(&mut instances, troubles.get(&client)?);
+        }
         Ok(Report {
-            verdicts: selection.verdicts(&client, troubles),
+            verdicts,
             selection: &selection,
             votes: selection.votes(&client, &instances),
             reported: votes::reported(&client, selection.service.as_deref())

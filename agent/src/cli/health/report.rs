@@ -39,8 +39,6 @@ pub(super) struct Verdicts {
     pub(super) health: BTreeMap<String, ServiceHealth>,
     /// The selected ones that have lost their last instance.
     pub(super) lost: Vec<String>,
-    /// The failing checks of the selected ones' proxies.
-    pub(super) of_proxies: Vec<WireTrouble>,
 }
 
 #[derive(Default, Serialize)]
@@ -178,8 +176,6 @@ impl Report<'_> {
             _ => Vec::new(),
         };
         lines.extend(self.reasons());
-        lines
-            .extend(self.verdicts.iter().flat_map(|verdicts| &verdicts.of_proxies).take(REASONS_MAX).map(proxy_reason));
         lines.extend(self.votes.iter().map(MonitoredCheck::summary));
         let lines: String = lines.iter().map(|line| table::printable(line) + "\n").collect();
         if lines.is_empty() { table } else { format!("{table}\n{lines}") }
@@ -224,10 +220,6 @@ fn tone(row: &[String]) -> Tone {
         Some("warning" | "warning, retained") => Tone::Warning,
         _ => Tone::Bad,
     }
-}
-
-fn proxy_reason(WireTrouble { instances, of, check, output, .. }: &WireTrouble) -> String {
-    format!("{} of {of} proxies: {check}: {}", instances.len(), table::clip(output.trim(), OUTPUT_MAX))
 }
 
 fn reason(check: &FailingCheck) -> String {

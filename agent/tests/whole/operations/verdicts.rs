@@ -158,12 +158,17 @@ async fn the_failure_of_a_proxy_is_that_of_its_service() {
     shop.apply(0, "check/fail/proxy-0?note=refused").await;
     shop.expect([&[], &["critical listening, 1 of 2, degraded"]], 0).await;
     assert_eq!(shop.findings("meshed"), ["warning proxies-failing"]);
+    let (code, out) = shop.command("health meshed");
+    assert!(code == 2 && out.contains("critical  meshed-0") && out.contains("passing   meshed-1"), "{out}");
 
     shop.apply(1, "check/fail/proxy-1?note=refused").await;
     shop.expect([&[], &["critical listening, 2 of 2, down"]], 0).await;
     assert_eq!(shop.findings("meshed"), ["critical proxies-failing"]);
     let (code, out) = shop.command("health meshed");
-    assert!(code == 2 && out.ends_with("meshed is down.\n2 of 2 proxies: listening: refused\n"), "{out}");
+    assert!(
+        code == 2 && out.contains("meshed is down.") && out.ends_with("host1: listening (proxy): refused\n"),
+        "{out}"
+    );
     assert!(!shop.command("doctor meshed").1.contains("Other parts"));
 
     // The verdict needs no permission for the proxies, but their output does.
@@ -174,6 +179,8 @@ async fn the_failure_of_a_proxy_is_that_of_its_service() {
 
     // One instance fails by its own check, and the other by that of its proxy.
     shop.apply(0, "check/pass/proxy-0").await;
+    shop.expect([&[], &["critical listening, 1 of 2, degraded"]], 0).await;
+    assert_ne!(shop.command("drain -service=meshed-0 -min-available=1").0, 0);
     shop.apply(0, "check/fail/meshed-0").await;
     let causes =
         ["critical Service down, 2 of 2, down", "critical listening, 1 of 2, down", "critical ready, 1 of 2, down"];

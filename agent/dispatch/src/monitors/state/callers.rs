@@ -79,9 +79,9 @@ impl Comparison {
     /// Why the failures of callers do not count, if this is the best that one of them reports.
     const fn obstacle(self) -> Option<&'static str> {
         match self {
-            Self::Missing => {
-                Some("these callers report no other instance of the same subset or tag to compare it with")
-            }
+            Self::Missing => Some(
+                "no other instance of the same subset or tag has had enough recent calls from these callers to compare it with",
+            ),
             Self::Failing => Some("these callers report no other instances at which 95 % of their requests succeed"),
             Self::Local => Some("these callers report success only at instances on their own nodes"),
             Self::Served => None,

@@ -176,8 +176,12 @@ impl Flow {
             *sum += rate(*count);
         }
 
-        self.recency.add_success(target.success_age_ms.map(|age| stored.time_of(age)));
-        if target.server_errors > 0 || target.undelivered > 0 {
+        // A target that a rollback has taken out of use has no further success, but its caller does.
+        let is_failing = target.server_errors > 0 || target.undelivered > 0;
+        let targets = if is_failing { &report.targets[..] } else { std::slice::from_ref(target) };
+        let success_age_ms = targets.iter().filter_map(|target| target.success_age_ms).min();
+        self.recency.add_success(success_age_ms.map(|age| stored.time_of(age)));
+        if is_failing {
             self.recency.add_failure(stored, target.failure_age_ms);
         } else {
             self.recency.add_client_error(stored, target.failure_age_ms);
@@ -251,7 +255,7 @@ impl Flow {
     }
 
     pub(crate) fn have_failures_stopped(&self) -> bool {
-        self.recency.have_failures_stopped(self.rates.server_errors + self.rates.undelivered + self.rates.denied)
+        self.recency.have_failures_stopped()
     }
 
     /// Whether at least half of enough calls were undelivered, or denied unintentionally.

@@ -4,9 +4,6 @@ use super::StoredReport;
 use lictor_base::time::Instant;
 use std::time::Duration;
 
-/// Failures have stopped once so many more would have occurred at their mean rate. Rare ones thus need a longer pause.
-const MISSED_FAILURES: f64 = 3.0;
-
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Recency {
     /// When a call last got 5xx, or was undelivered or denied.
@@ -44,11 +41,11 @@ impl Recency {
         if self.is_unknown { None } else { self.failure.or(self.client_error) }
     }
 
-    /// `rate`: the failures in a second. The next report of the failing sidecar must have been due, since the successes
-    /// may be those of another one. Sidecars vary their interval by a tenth.
-    pub(super) fn have_failures_stopped(&self, rate: f64) -> bool {
-        let Some((failure, success)) = self.failure.zip(self.success) else { return false };
-        let pause = success.since(failure + Duration::from_millis(self.interval_ms.into()) * 11 / 10);
-        !self.is_unknown && pause.as_secs_f64() * rate >= MISSED_FAILURES
+    /// Two further reports of the failing sidecar must have been due, since the successes may be those of another one.
+    /// Sidecars vary their interval by a tenth.
+    pub(super) fn have_failures_stopped(&self) -> bool {
+        let pause = Duration::from_millis(self.interval_ms.into()) * 22 / 10;
+        !self.is_unknown
+            && self.failure.zip(self.success).is_some_and(|(failure, success)| success.since(failure) >= pause)
     }
 }

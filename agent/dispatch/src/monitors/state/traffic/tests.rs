@@ -106,7 +106,7 @@ fn connections_that_fail_at_the_target_are_undelivered() {
 }
 
 #[test]
-fn failures_have_stopped_once_calls_have_succeeded_for_longer_than_their_usual_gap() {
+fn failures_have_stopped_once_calls_have_succeeded_for_two_reports() {
     let have_stopped = |server_errors, failure_age: Option<u32>, success_age: Option<u32>| {
         let [failure_age_ms, success_age_ms] = [failure_age, success_age].map(|age| age.map(|age| age * 1000));
         let target = TargetCalls { server_errors, failure_age_ms, success_age_ms, ..calls("", 600) };
@@ -115,11 +115,17 @@ fn failures_have_stopped_once_calls_have_succeeded_for_longer_than_their_usual_g
         add_up(&table.begin_summary(at(100)).1)[0].have_failures_stopped()
     };
 
-    assert!(have_stopped(300, Some(12), Some(0)));
-    assert!(!have_stopped(300, Some(10), Some(0)), "the next report is not due");
-    assert!(!have_stopped(6, Some(30), Some(0)), "rare failures have such gaps");
+    assert!(have_stopped(300, Some(22), Some(0)));
+    assert!(!have_stopped(300, Some(20), Some(0)), "the second report is not due");
+    assert!(have_stopped(1, Some(50), Some(0)), "the verdict stays while the failures leave the window");
     assert!(!have_stopped(300, Some(40), Some(35)), "the calls have stopped too");
     assert!(!have_stopped(300, None, Some(0)), "the age is unknown");
+
+    let canary = TargetCalls { server_errors: 300, failure_age_ms: Some(25_000), ..calls("v2", 300) };
+    let stable = TargetCalls { success_age_ms: Some(0), ..calls("v1", 300) };
+    let mut table = table();
+    send(&mut table, 1, TrafficReport { window_ms: 60_000, ..report("web", 1, vec![canary, stable]) }, at(100));
+    assert!(add_up(&table.begin_summary(at(100)).1)[0].have_failures_stopped(), "the canary was rolled back");
 }
 
 #[test]
