@@ -62,7 +62,8 @@ impl ExternalNode {
         registrations.extend(definitions::read(document, &name, DefinitionKind::Service, &mut warnings)?);
         let (services, checks): (Vec<_>, Vec<_>) =
             registrations.into_iter().map(|Register { service, checks, .. }| (service, checks)).unzip();
-        let (services, checks) = (Vec::from_iter(services.into_iter().flatten()), checks.concat());
+        let services = Vec::from_iter(services.into_iter().flatten());
+        let checks = checks.concat();
         validate_ids(&services, &checks)?;
         Ok(Self { warnings, ..Self::new(node, services, checks) })
     }
