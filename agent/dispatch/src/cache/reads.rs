@@ -32,13 +32,14 @@ use std::time::Duration;
 
 const EXECUTE: &str = "/v1/query/{id}/execute";
 /// The parameters on which cached responses depend. Any other one makes no new entry, such as a client's timestamp.
-const SELECTORS: [&str; 18] = [
+const SELECTORS: [&str; 19] = [
     "by",
     "compile-dc",
     "connect",
     "datacenter",
     "dc",
     "filter",
+    "lictor-marked",
     "limit",
     options::MERGE_CENTRAL_CONFIG,
     "name",
