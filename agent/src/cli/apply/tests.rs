@@ -93,10 +93,12 @@ fn only_pruning_removes_a_setting_or_a_service_that_the_files_omit() {
     let declared = [defaults("db", "tcp"), node(json!([{"name": "db"}]))];
 
     let remarks = "? external-node/n its service \"old\" is not in the files; -prune deletes it\n\
+                   ? external-node/n its service \"pod\" is not in the files; it has an external-source, so it stays\n\
                    ? service-defaults/db its setting lictor-min-available = \"2\" is not in the files; -prune removes it";
     assert_eq!(plan(&declared, &stored, false), remarks);
     let removals = "~ external-node/n Services[old]: {\"ID\":\"old\",\"Name\":\"old\"} -> none\n\
-                    ~ service-defaults/db Meta: {\"lictor-min-available\":\"2\"} -> none";
+                    ~ service-defaults/db Meta: {\"lictor-min-available\":\"2\"} -> none\n\
+                    ? external-node/n its service \"pod\" is not in the files; it has an external-source, so it stays";
     assert_eq!(plan(&declared, &stored, true), removals);
 }
 
