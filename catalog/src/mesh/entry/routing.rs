@@ -135,7 +135,7 @@ impl ServiceRouter {
 impl Route {
     /// Whether no request is left for the later routes.
     pub(crate) fn matches_all(&self) -> bool {
-        self.matcher.as_ref().and_then(|matcher| matcher.http.as_ref()).is_none_or(|http| {
+        self.http().is_none_or(|http| {
             let has_any_path = http.path_exact.is_empty()
                 && matches!(&*http.path_prefix, "" | "/")
                 && matches!(http.path_regex.trim_start_matches('^').trim_end_matches('$'), "" | ".*" | "/.*");
