@@ -9,7 +9,7 @@ use crate::txn::TxnOp;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// The key in the meta of a node that is a copy from the other cluster, and the ID of the copy of its `serfHealth`.
+/// The meta key that marks a node as a mirror (a copy from the other cluster), and the ID of its mirrored `serfHealth`.
 pub const MIRROR: &str = "lictor-mirror";
 
 /// The phase of the migration.
@@ -17,19 +17,19 @@ pub const MIRROR: &str = "lictor-mirror";
 pub enum Phase {
     /// Requests go to Consul.
     Running,
-    /// New requests wait, and those under way complete.
+    /// New requests wait, while those in progress complete.
     Holding,
-    /// A snapshot is imported. It may lack a write that completes now.
+    /// Consul's snapshot is being imported. A write that Consul completes now may be missing from it.
     Importing,
     /// This cluster owns the data, as of this index of Consul.
     Finished(Index),
-    /// Stopped before the end. The data here is outdated, so requests fail.
+    /// The bridge was stopped before the migration finished. This cluster's data is outdated, so requests fail.
     Stopped,
-    /// Stopped after the end. Another start would discard newer data.
+    /// The bridge was stopped after the migration finished. Starting it again would discard newer data.
     Closed,
 }
 
-/// See the module documentation.
+/// The replicated state of the bridge, which connects this cluster to Consul during a migration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bridge {
     pub(crate) phase: Phase,
@@ -48,12 +48,12 @@ impl Bridge {
         &self.connection
     }
 
-    /// The index of its last change.
+    /// The index of the bridge's last change.
     pub const fn index(&self) -> Index {
         self.index
     }
 
-    /// Changes the phase, unless the bridge has changed meanwhile.
+    /// The command that switches to `phase`. It has no effect if the bridge has changed meanwhile.
     pub fn enter(&self, phase: Phase) -> Command {
         Command::Bridge(Some(self.index), BridgeCommand::Set(phase, self.connection.clone()))
     }
@@ -73,9 +73,9 @@ pub enum BridgeCommand {
     Finish {
         /// The id of the staged restore.
         id: u64,
-        /// The number of its steps.
+        /// The number of steps in which the snapshot was staged.
         count: u64,
-        /// The keys whose lock-delay runs in Consul. A snapshot does not have those.
+        /// The keys that are under a lock-delay in Consul. Consul's snapshot does not record lock-delays.
         delayed: Vec<String>,
     },
 }

@@ -1,15 +1,15 @@
 //! The cost of writes and reads that copy one value many times. The unit is a byte of memory, or work that takes as long
 //! as producing one.
 //!
-//! No limit here decides what an entry of the log does, so all may change without a feature level.
+//! None of these limits affects how a log entry is applied, so they may change without a new feature level.
 
 use serde::Serialize;
 
-/// Maximum [`weight`] of a config entry, with what a read repeats for each of its sources or services.
+/// Maximum [`weight`] of a config entry, including the fields that a read repeats for each of its sources or services.
 pub(crate) const ENTRY_MAX: usize = 8 << 20;
-/// Maximum cost of a chain that a write leaves.
+/// Maximum cost of compiling one discovery chain. A write that would exceed it is refused.
 pub(crate) const CHAIN_MAX: usize = 16 << 20;
-/// Maximum cost of a read. It has room for any chain and for the intentions of any destination that a write may leave.
+/// Maximum cost of a read. It is enough for any discovery chain, and any destination's intentions, that can be written.
 pub(crate) const READ_MAX: usize = 32 << 20;
 /// Maximum cost of applying one write.
 pub(crate) const WRITE_MAX: usize = 64 << 20;
@@ -18,7 +18,7 @@ pub(crate) const WRITE_MAX: usize = 64 << 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Overrun;
 
-/// A cost so far, and its limit.
+/// Tracks the cost of an operation against an optional limit.
 #[derive(Debug)]
 pub(crate) struct Budget {
     spent: usize,
@@ -32,7 +32,7 @@ impl Budget {
         Self { spent: 0, limit: Some(limit) }
     }
 
-    /// The budget for one part of the work. It has this limit unless the whole has none.
+    /// A separate budget of `limit` for one part of the work. It is unlimited if this budget is.
     pub(crate) fn part(&self, limit: usize) -> Self {
         Self { spent: 0, limit: self.limit.and(Some(limit)) }
     }
@@ -45,7 +45,7 @@ impl Budget {
         self.limit.is_some_and(|limit| self.spent > limit)
     }
 
-    /// Measuring a cost takes time too, so it is not done without a limit.
+    /// Adds a cost, and fails once the limit is exceeded. An unlimited budget does not call `cost`, which may be slow.
     pub(crate) fn charge(&mut self, cost: impl FnOnce() -> usize) -> Result<(), Overrun> {
         if self.limit.is_some() {
             self.spent = self.spent.saturating_add(cost());
@@ -54,7 +54,7 @@ impl Budget {
     }
 }
 
-/// The cost of a copy: its length in a response, and more for each object and value, which are larger in memory.
+/// The estimated memory for a copy of a value: its JSON length in bytes, plus a surcharge for each object and field.
 pub(crate) fn weight(value: &impl Serialize) -> usize {
     serde_json::to_string(value).map_or(0, |json| json_weight(&json))
 }
@@ -64,7 +64,7 @@ pub(crate) fn json_weight(json: &str) -> usize {
     let of_byte = |byte| match byte {
         b'{' => 32,
         b',' => 8,
-        // Responses escape these.
+        // JSON responses escape these characters in six bytes, such as `\u003c`.
         b'<' | b'>' | b'&' => 6,
         _ => 1,
     };

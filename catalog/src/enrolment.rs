@@ -23,7 +23,7 @@ pub enum Invitee {
 }
 
 impl Invitee {
-    /// Maximum length of a group, so that a machine's name is one DNS label.
+    /// Maximum length of a group's name in bytes, so that each machine's name fits into one DNS label.
     pub const GROUP_MAX: usize = 63 - 1 - SUFFIX_LEN;
 
     pub const fn is_group(&self) -> bool {
@@ -42,7 +42,7 @@ impl Invitee {
         }
     }
 
-    /// Whether one of its machines could have this name.
+    /// Whether a machine that enrols as this invitee could have this node name.
     pub fn includes(&self, name: &str) -> bool {
         match self {
             Self::Node(node) => folded(node) == folded(name),
@@ -73,8 +73,7 @@ impl InvitationStatus {
     }
 }
 
-/// An invitation that the servers store. After it has ended, it stays as long as it has machines, so that these can
-/// still be revoked together.
+/// A stored invitation. A used, expired or revoked one is kept while it has machines, so they can be revoked together.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Invitation {
     pub(crate) id: Uuid,
@@ -90,7 +89,7 @@ pub struct Invitation {
 }
 
 impl Invitation {
-    /// Times are Unix times in ms. The proposer completes it with [`Self::set_credential`].
+    /// Creates an invitation without its ID and digest, which [`Self::set_credential`] adds. Times are Unix ms.
     pub const fn new(invitee: Invitee, services: Vec<String>, created_ms: u64, expires_ms: Option<u64>) -> Self {
         Self {
             id: Uuid::nil(),
@@ -140,7 +139,7 @@ impl Invitation {
         self.expires_ms
     }
 
-    /// Whether it has expired by this Unix time in ms, which the log has yet to record.
+    /// Whether the invitation has expired by this Unix time in ms, but its stored status is still `Valid`.
     pub fn is_overdue(&self, now_ms: u64) -> bool {
         self.status == InvitationStatus::Valid && self.expires_ms.is_some_and(|expiry| expiry <= now_ms)
     }
@@ -150,7 +149,7 @@ impl Invitation {
     }
 }
 
-/// The tokens of a machine: whole, or as their accessors or secrets.
+/// A machine's agent, DNS and service tokens. `T` is a whole token, an accessor or a secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MachineTokens<T> {
     pub(crate) agent: T,
@@ -175,7 +174,7 @@ impl<T> MachineTokens<T> {
         self.service.as_ref()
     }
 
-    /// The agent token comes first.
+    /// All tokens, the agent token first.
     pub fn all(&self) -> impl Iterator<Item = &T> {
         std::iter::once(&self.agent).chain(&self.dns).chain(&self.service)
     }
@@ -206,7 +205,7 @@ impl Machine {
         self.invitation
     }
 
-    /// `None` once it is revoked.
+    /// The accessors of the machine's tokens; `None` once the machine is revoked.
     pub const fn accessors(&self) -> Option<&MachineTokens<Uuid>> {
         self.accessors.as_ref()
     }
@@ -230,7 +229,7 @@ pub enum EnrolmentCommand {
         /// Unix time in ms.
         now_ms: u64,
     },
-    /// Removes the machines with these agent tokens, by accessor, unless their nodes have returned.
+    /// Removes the machines whose agent tokens have these accessors, unless their nodes are in the catalog again.
     Forget(Vec<Uuid>),
     /// Removes the nodes of former machines, unless these have enrolled again.
     RemoveNodes(Vec<NodeName>),

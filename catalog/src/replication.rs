@@ -25,13 +25,13 @@ pub struct SharedVersion {
     pub index: Index,
 }
 
-/// Marks a store as a secondary's.
+/// The replication state of a secondary datacenter. A primary's store has none.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replication {
     /// The primary datacenter.
     pub source: String,
-    /// The primary's cluster at the last complete copy. The rows of another cluster are not copied without a check for
-    /// what would be lost.
+    /// The primary's cluster ID at the last complete copy. Before rows of another cluster are copied, the leader checks
+    /// which local rows would be lost.
     pub cluster: Option<Uuid>,
     /// The version that the rows are a copy of; `None` until a full copy is complete.
     pub version: Option<SharedVersion>,
@@ -42,29 +42,29 @@ pub struct Replication {
 pub enum SharedChange {
     /// Removes a policy, a role or a global token.
     DeleteAcl(AclKey),
-    /// Adds or replaces one.
+    /// Adds or replaces a policy, a role or a global token.
     PutAcl(AclRow),
     /// Removes a config entry.
     DeleteEntry(Kind, String),
-    /// Adds or replaces one.
+    /// Adds or replaces a config entry.
     PutEntry(Arc<ConfigEntry>),
 }
 
 /// The roots of a CA, without private keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Roots {
-    /// The one that signs.
+    /// The root that signs certificates.
     pub active: Authority,
-    /// The earlier ones, and the settings.
+    /// The retired roots, and the CA's settings.
     pub rotation: Rotation,
 }
 
 /// The CA of a secondary, signed by the primary's root.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Intermediate {
-    /// The [`Authority::id`] of that root.
+    /// The [`Authority::id`] of the root that signed this intermediate.
     pub root: Bytes,
-    /// Only the newest intermediate has its key.
+    /// The intermediate CA. Only the newest one keeps its private key.
     pub authority: Arc<Authority>,
 }
 
@@ -84,32 +84,32 @@ pub enum ReplicationCommand {
     Apply {
         /// The [`Store::last_restore`] that the proposer saw.
         restore: Option<u64>,
-        /// The [`Replication::version`] that it saw.
+        /// The [`Replication::version`] that the proposer saw.
         base: Option<SharedVersion>,
-        /// The one from now on.
+        /// The version after these changes; `None` while a full copy is incomplete.
         version: Option<SharedVersion>,
-        /// In order.
+        /// The changes, in the order in which they apply.
         changes: Vec<SharedChange>,
     },
     /// Replaces the roots, together with the intermediate that belongs to them.
     Ca {
         /// See [`Store::merge_roots`].
         roots: Box<Roots>,
-        /// `None` keeps the present one.
+        /// The new intermediate; `None` keeps the current one.
         intermediate: Option<Intermediate>,
     },
     /// Makes this an independent datacenter, which keeps its rows.
     Stop,
 }
 
-/// The shared rows of a store. A clone costs O(1).
+/// The rows that a primary replicates to its secondaries: ACLs and config entries. A clone costs O(1).
 #[derive(Clone, Default)]
 pub struct SharedRows {
     acl: Acl,
     entries: ConfigEntries,
 }
 
-/// Without the rows, which hold secrets.
+/// Omits the rows, which hold secrets.
 impl std::fmt::Debug for SharedRows {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("SharedRows").finish_non_exhaustive()
@@ -117,7 +117,7 @@ impl std::fmt::Debug for SharedRows {
 }
 
 impl SharedRows {
-    /// The rows that these changes put.
+    /// Builds the rows from the `Put` variants among `changes`. Deletions are ignored.
     pub fn from_changes(changes: &[SharedChange]) -> Self {
         let mut rows = Self::default();
         for change in changes {
@@ -133,7 +133,7 @@ impl SharedRows {
         rows
     }
 
-    /// Whether they are of a datacenter with ACLs.
+    /// Whether the rows come from a datacenter whose ACL system is initialized.
     pub fn has_acls(&self) -> bool {
         self.acl.is_founded()
     }
@@ -185,7 +185,7 @@ impl SharedRows {
         primary.changes_since(self).into_iter().filter_map(lost).collect()
     }
 
-    /// `None` if there is no such row, or nothing is lost with it.
+    /// Names a local ACL row for `lost_at`; `None` if it does not exist, or if replacing it loses nothing.
     fn describe(&self, key: &AclKey, primary: &Self) -> Option<String> {
         match key {
             AclKey::Policy(id) if AclPolicy::is_built_in(*id) => None,
@@ -208,7 +208,7 @@ impl Store {
         SharedRows { acl: self.acl().clone(), entries: self.mesh.entries.clone() }
     }
 
-    /// Rises with every change of the shared rows and the roots.
+    /// The index of the last change to the replicated rows or the CA's roots.
     pub fn shared_index(&self) -> Index {
         let ca = self.authority().map_or(Index(0), |authority| authority.modify_index);
         self.acl().index().max(self.mesh.entries.index).max(ca)
@@ -226,7 +226,7 @@ impl Command {
     pub fn is_shared(&self, store: &Store) -> bool {
         let is_shared = |key: &AclKey| match key {
             AclKey::Policy(_) | AclKey::Role(_) => true,
-            // The primary may know a token that has not arrived yet.
+            // Treat an unknown token as global: it may exist in the primary, and not be replicated yet.
             AclKey::Token(accessor) => store.acl().token(*accessor).is_none_or(|token| !token.local),
             AclKey::Method(_) | AclKey::Binding(_) => false,
         };

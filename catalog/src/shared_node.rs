@@ -1,4 +1,4 @@
-//! The node of the instances that applications register at the servers' shared port.
+//! The shared node: a synthetic node for the instances that applications register at the servers' shared port.
 //!
 //! It has no agent, so the catalog is the only record of its instances. Its checks store their definitions, from which
 //! monitors run them and the leader knows their TTLs. Readers never get these: a header may hold a secret.
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// The name of the node.
 pub const SHARED_NODE: &str = "lictor-shared";
-/// Every instance has an address of its own, so nothing connects to this one.
+/// The shared node's placeholder address. Every instance has its own address, so nothing connects to this one.
 const ADDRESS: &str = "shared.invalid";
 
 pub const fn is_shared_node(name: &str) -> bool {
@@ -22,14 +22,14 @@ pub const fn is_shared_node(name: &str) -> bool {
 pub enum SharedNodeCommand {
     /// A request of an application. It applies only to instances of this service, for which it was authorized.
     Change(ServiceName, InstanceChange),
-    /// Decisions of the leader. Each applies only while its check has this `modify_index`.
+    /// Check timeouts that the leader has detected. Each applies only while its check has this `modify_index`.
     Timeouts(Vec<(CheckId, Index, Timeout)>),
 }
 
 /// What an application asks for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum InstanceChange {
-    /// A registration below level 17. Only stored logs have it.
+    /// A registration from before feature level 17. It is no longer proposed, but stored logs may have it.
     Register {
         instance: Box<Service>,
         checks: Vec<Check>,
@@ -37,12 +37,12 @@ pub enum InstanceChange {
         replaces_checks: bool,
     },
     Deregister(ServiceId),
-    /// Also begins maintenance.
+    /// Registers a check. Maintenance also begins this way, with a maintenance check.
     RegisterCheck(Box<Check>),
     DeregisterCheck(CheckId),
     /// The status and the output of a TTL check.
     Heartbeat(CheckId, Status, String),
-    /// A registration, with the meaning that it has at an agent.
+    /// Registers an instance and its checks, with the same semantics as a registration at an agent.
     Define {
         instance: Box<Service>,
         checks: Vec<Check>,
@@ -56,7 +56,7 @@ pub enum CheckReplacement {
     None,
     /// The checks of the earlier definition, unless the new one has no checks.
     Embedded,
-    /// Also those that were registered separately.
+    /// The checks of the earlier definition, and those that were registered separately.
     All,
 }
 
@@ -70,7 +70,7 @@ impl CheckReplacement {
     }
 }
 
-/// What follows when the time of a check is over.
+/// The action when a check's TTL expires, or when the check has been critical for too long.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Timeout {
     /// The check becomes critical, with this output.
@@ -125,12 +125,12 @@ impl Check {
         self.definition.as_ref()?.extra().get("TTL")?.as_u64().map(Duration::from_nanos)
     }
 
-    /// Whether an application has defined it at a shared port, unlike maintenance and verdicts.
+    /// Whether an application defined this check at the shared port. Such a definition is hidden from readers.
     pub fn has_private_definition(&self) -> bool {
         self.definition.is_some() && is_shared_node(&self.node)
     }
 
-    /// The check as another agent may cache it.
+    /// The check as readers and other agents get it: without its definition, if that comes from the shared port.
     pub(crate) fn published(self: &Arc<Self>) -> Arc<Self> {
         if !self.has_private_definition() {
             return Arc::clone(self);

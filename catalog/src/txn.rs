@@ -10,19 +10,19 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// Several operations, in order: all or none.
+/// A transaction: operations that are applied in order, either all or none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Txn {
     /// A lock that must still be held; otherwise all operations are refused.
     pub fence: Option<Sequencer>,
-    /// What is to be done.
+    /// The operations, in order.
     pub ops: Vec<TxnOp>,
 }
 
-/// One operation of a transaction. It does what the command of its kind does alone, and fails where that would not match.
+/// One operation of a transaction. It acts like the standalone command, but a failed condition fails the transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TxnOp {
-    /// Reads, and fails when it does not find what it should.
+    /// Reads rows, or checks a condition on them.
     Look(TxnLook),
     /// Changes keys.
     Kv(KvCommand),
@@ -43,7 +43,7 @@ pub enum TxnPut {
     Check(Box<Check>),
 }
 
-/// An operation that changes nothing. Consul's verbs are named where they are not plain.
+/// A read-only operation of a transaction. Consul's verb is given in parentheses.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum TxnLook {
     /// A key, which must be there (`get`).
@@ -69,14 +69,14 @@ pub enum TxnLook {
 /// The result of a transaction: the rows that its operations read or wrote, or every operation that failed.
 pub type TxnResult = Result<Vec<TxnRow>, Vec<TxnFailure>>;
 
-/// A row that an operation found, or left behind.
+/// A row that an operation of a transaction has read or written.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TxnRow {
     /// A key that was read.
     Key(KvRow),
-    /// A key that was written or looked at, and is returned without its value.
+    /// A key that was written or checked, and is returned without its value.
     KeyOnly(KvRow),
-    /// A key that may be missing, and is.
+    /// A key that `get-or-empty` did not find.
     EmptyKey(String),
     /// A node.
     Node(Arc<Node>),
@@ -89,9 +89,9 @@ pub enum TxnRow {
 /// An operation that failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TxnFailure {
-    /// Which one, counted from 0.
+    /// The operation's position in the transaction, from 0.
     pub op: usize,
-    /// Why.
+    /// Why the operation failed.
     pub fault: TxnFault,
 }
 

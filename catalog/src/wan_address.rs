@@ -1,10 +1,10 @@
 //! Which tagged address of a node or an instance another datacenter gets.
 
-/// In Consul's order.
+/// The tagged addresses for the WAN by IP family, in Consul's order of preference.
 pub const WAN_FAMILIES: [&str; 2] = ["wan_ipv6", "wan_ipv4"];
 
-/// The first of these tags that has an address, or else `wan`. An agent copies the row's `own` address into the tag of its
-/// family, and that default must not hide what the user has written.
+/// The tag of the WAN address: the first of `families` that is set, or else `wan`. A family's tag that equals the row's
+/// `own` address ranks last, because an agent fills it in by default, and it must not hide a configured one.
 pub fn wan_tag<'a>(
     own: &str,
     families: &[&'static str],
@@ -15,7 +15,7 @@ pub fn wan_tag<'a>(
     tags.min_by_key(|tag| *tag != "wan" && address(tag) == Some(own))
 }
 
-/// The port that goes with the result of [`wan_tag`], or else that of `wan`, which also outranks a default.
+/// The WAN port: that of the tag from [`wan_tag`], or else that of `wan`. If the tag equals `own`, `wan` comes first.
 pub fn wan_port<'a>(tag: Option<&str>, own: &str, tagged: impl Fn(&str) -> Option<(&'a str, u16)>) -> Option<u16> {
     let chosen = tag.and_then(&tagged);
     let mut candidates = [chosen, tagged("wan")];

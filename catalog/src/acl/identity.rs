@@ -22,7 +22,7 @@ pub enum PolicyTemplate {
 }
 
 impl PolicyTemplate {
-    /// Every template, by name.
+    /// Every template, sorted by name.
     pub const ALL: [Self; 6] =
         [Self::ApiGateway, Self::Dns, Self::Node, Self::NomadClient, Self::NomadServer, Self::Service];
 
@@ -50,7 +50,7 @@ impl PolicyTemplate {
         })
     }
 
-    /// What it is for.
+    /// A one-line description of the template's purpose.
     pub const fn description(self) -> &'static str {
         match self {
             Self::Service => "A service and its sidecar proxy, which find all services and nodes",
@@ -62,7 +62,7 @@ impl PolicyTemplate {
         }
     }
 
-    /// Whether its rules are about a service or node whose name has to be given.
+    /// Whether the template needs the name of a service or node.
     pub const fn takes_name(self) -> bool {
         matches!(self, Self::Service | Self::Node | Self::ApiGateway)
     }

@@ -21,20 +21,20 @@ pub use rule::{Access, Level, Resource, Right, Rule};
 
 use std::cell::Cell;
 
-/// Decides what may be done. It is asked by queries about each row, and by commands about all that they change.
+/// Decides what a caller may do. Queries consult it for each row, and commands for everything that they change.
 pub trait Authorizer {
-    /// Whether this may be done with the resource of this name; those without names have the empty one.
+    /// Whether `access` to the named resource is allowed. `name` is empty for resources without names, such as `acl`.
     fn allows(&self, access: Access, resource: Resource, name: &str) -> bool;
 
-    /// As [`Self::allows`], for those who must know what is missing.
+    /// As [`Self::allows`], but reports the missing permission.
     ///
     /// # Errors
-    /// The right.
+    /// The missing permission.
     fn ask(&self, access: Access, resource: Resource, name: &str) -> Result<(), Right> {
         if self.allows(access, resource, name) { Ok(()) } else { Err(Right::new(access, resource, name)) }
     }
 
-    /// Whether a row that is about this may be in an answer.
+    /// Whether a response may include a row that belongs to the named resource.
     fn shows(&self, resource: Resource, name: &str) -> bool {
         self.allows(Access::Read, resource, name)
     }
@@ -64,13 +64,13 @@ pub trait Authorizer {
     fn query_read(&self, name: &str) -> bool {
         self.shows(Resource::Query, name)
     }
-    /// Whether tokens, policies and all else about access control may be changed, and so their secrets be seen.
+    /// Whether the caller has `acl:write`, which also allows it to see the secrets of tokens.
     fn acl_write(&self) -> bool {
         self.allows(Access::Write, Resource::Acl, "")
     }
 }
 
-/// Everything is allowed: the authorizer of a datacenter without access control.
+/// Allows everything: the authorizer of a datacenter without ACLs.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AllowAll;
 
@@ -91,7 +91,7 @@ pub struct RecordingAuthorizer<'a> {
 }
 
 impl<'a> RecordingAuthorizer<'a> {
-    /// Nothing has been left out yet.
+    /// Wraps the authorizer `may`.
     #[must_use]
     pub fn new(may: &'a dyn Authorizer) -> Self {
         Self { may, left_out: Cell::new(false) }

@@ -21,7 +21,7 @@ pub enum Denied {
     Operations(Vec<(usize, Right)>),
     /// The row to remove does not exist, and the caller may not write its node.
     Unknown(TxnTarget),
-    /// Only the leader itself does this.
+    /// Only the leader may propose this command, whatever the caller's token.
     Leader,
 }
 
@@ -62,7 +62,7 @@ impl Command {
                     store.session(*id).map_or(Ok(()), |session| write(Resource::Session, &session.node))?;
                 }
                 SessionCommand::Expire { .. } => return Err(Denied::Leader),
-                // The removal of the node would end them too.
+                // `node:write` is enough, since it allows removing the node, which also ends its sessions.
                 SessionCommand::Reboot { node, .. } => write_node(node, store, permissions)?,
             },
             Self::Prepared(command) => {
@@ -102,8 +102,8 @@ impl Command {
         Ok(())
     }
 
-    /// Whether this only reports the health of existing instances on a node that the caller may write. That is enough in
-    /// an agent's own sync, since the caller could also remove their checks, or the instances.
+    /// Whether the command only reports the health of existing instances, on a node that the caller may write. An
+    /// agent's sync then needs no `service:write`, since `node:write` also allows removing those checks and instances.
     pub fn is_permitted_health_report(&self, store: &Store, permissions: &dyn Authorizer) -> bool {
         let Self::Register(register) = self else { return false };
         let Register { node, skip_node_update: true, service: None, checks } = &**register else { return false };
@@ -144,8 +144,8 @@ fn mesh(command: &MeshCommand, store: &Store, permissions: &dyn Authorizer) -> R
     Ok(())
 }
 
-/// Rules are case-sensitive, and an entry applies to its name in any case. So a write also needs the permission for
-/// the spelling of the entry that it replaces, and for those of the registered service and its proxies.
+/// Requires write access to a config entry. ACL rules are case-sensitive and entry names are not, so this also checks
+/// the name as it is spelled by the stored entry, the registered service and its proxies.
 fn config_entry(kind: Kind, name: &str, store: &Store, permissions: &dyn Authorizer) -> Authorized {
     let stored = store.config_entries().get(kind, name).map(|row| row.entry.name());
     let key = folded(name);
@@ -164,7 +164,7 @@ fn register(register: &Register, store: &Store, permissions: &dyn Authorizer) ->
             node.address == old.address && node.tagged_addresses == old.tagged_addresses && node.meta == old.meta;
         *skip_node_update || (same_id && same_fields)
     });
-    // Success alone would reveal the node and its address.
+    // A registration that changes nothing must not confirm the name and address of an unreadable node.
     let is_probe = service.is_none() && checks.is_empty() && !permissions.node_read(&node.name);
     if !same || is_probe {
         put_node(node, store, permissions)?;
@@ -192,7 +192,7 @@ const fn id_or_name<'a>(id: &'a str, name: &'a str) -> &'a str {
     if id.is_empty() { name } else { id }
 }
 
-/// An instance replaces the one that has its id.
+/// Requires `service:write` for the instance, for a proxy's destination, and for the instance that it replaces.
 fn put_service(node: &str, service: &Service, store: &Store, permissions: &dyn Authorizer) -> Authorized {
     permissions.ask(Access::Write, Resource::Service, &service.name)?;
     // A proxy gets the traffic of its destination.
@@ -205,7 +205,7 @@ fn put_service(node: &str, service: &Service, store: &Store, permissions: &dyn A
 fn write_node(name: &str, store: &Store, permissions: &dyn Authorizer) -> Authorized {
     let write = |name| permissions.ask(Access::Write, Resource::Node, name);
     let stored = store.node(name).map_or(name, |node| &node.name);
-    // The stored spelling in a refusal would reveal the node.
+    // An error with the stored spelling would reveal an unreadable node, so the given spelling is checked first.
     write(stored).or_else(|right| if permissions.node_read(stored) { Err(right) } else { write(name).and(Err(right)) })
 }
 
@@ -215,7 +215,7 @@ fn put_node(node: &Node, store: &Store, permissions: &dyn Authorizer) -> Authori
     node.id.and_then(|id| store.node_by_id(id)).map_or(Ok(()), |old| write_node(&old.name, store, permissions))
 }
 
-/// A refusal reveals the lock's current holder, so the key must be readable.
+/// Requires read access to the lock key of a fenced write, because a refusal reveals the lock's current holder.
 fn read_fence(fence: &Sequencer, permissions: &dyn Authorizer) -> Authorized {
     permissions.ask(Access::Read, Resource::Key, &fence.key)
 }
@@ -227,8 +227,8 @@ fn write_check(node: &str, check: &Check, store: &Store, permissions: &dyn Autho
     write_check_id(node, check, store, permissions)
 }
 
-/// The ID of a check belongs to the owner of the check that has it now. A free one that marks maintenance belongs to the
-/// node, the instance or else the service that it names, whose maintenance another check would block.
+/// Requires write access to the owner of the existing check with this ID. An unused maintenance ID belongs to the node,
+/// instance or service that it names, because a check that took the ID would block their maintenance.
 fn write_check_id(node: &str, check: &Check, store: &Store, permissions: &dyn Authorizer) -> Authorized {
     let id = CheckId::from(id_or_name(&check.id, &check.name));
     if let Some(old) = store.check(node, &id) {
@@ -282,7 +282,7 @@ fn deregister(what: &Deregister, store: &Store, permissions: &dyn Authorizer) ->
 
 fn key(command: &KvCommand, permissions: &dyn Authorizer) -> Authorized {
     let access = match command {
-        // Which number the key gets is not known yet.
+        // A sequential key's number is not known yet, so the whole prefix must be writable.
         KvCommand::DeleteTree { .. } | KvCommand::Sequence { .. } => Access::WriteBelow,
         _ => Access::Write,
     };
@@ -314,12 +314,12 @@ fn operation(op: &TxnOp, store: &Store, permissions: &dyn Authorizer) -> Authori
     }
 }
 
-/// Rows that are read are filtered afterwards. But whether a condition holds also reveals something, so those need a
-/// permission here.
+/// Authorizes a read operation of a transaction. Only conditions such as `check-index` need a permission here, since
+/// their outcome reveals data. The rows that other operations return are filtered afterwards.
 fn look(look: &TxnLook, permissions: &dyn Authorizer) -> Authorized {
     match look {
         TxnLook::KeyIndex(key, _) | TxnLook::KeyHolder(key, _) => permissions.ask(Access::Read, Resource::Key, key),
-        // As in Consul.
+        // `check-not-exists` needs write access, as in Consul.
         TxnLook::NoKey(key) => permissions.ask(Access::Write, Resource::Key, key),
         TxnLook::Key(_)
         | TxnLook::KeyOrEmpty(_)
@@ -331,7 +331,7 @@ fn look(look: &TxnLook, permissions: &dyn Authorizer) -> Authorized {
 }
 
 impl TxnRow {
-    /// Whether the caller may read it.
+    /// Whether the caller may read this row.
     pub fn is_seen(&self, permissions: &dyn Authorizer) -> bool {
         match self {
             Self::Key(row) | Self::KeyOnly(row) => permissions.key_read(row.key()),
@@ -347,7 +347,7 @@ impl TxnRow {
 }
 
 impl PreparedQuery {
-    /// Whether ACL rules apply to it. An unnamed query is protected only by its id.
+    /// Whether ACL rules apply to this query. An unnamed query is protected only by its id.
     pub(crate) const fn has_rights(&self) -> bool {
         !self.name.is_empty() || self.is_template()
     }

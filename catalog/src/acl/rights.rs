@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 pub struct Rights {
     /// The default policy: whether to allow what no rule matches. It never applies to the `acl` resource.
     open: bool,
-    /// Both sorted by resource and name.
+    /// The rules for exact names. Like `prefixes`, they are sorted by resource and name.
     exact: Vec<Entry>,
     prefixes: Vec<Entry>,
 }
@@ -30,7 +30,7 @@ impl Rights {
         self.open
     }
 
-    /// The one service that these rules let a token register, beside its proxy.
+    /// The only service that the token may register, apart from its sidecar proxy; `None` unless there is exactly one.
     pub fn own_service(&self) -> Option<&str> {
         let writes = |entry: &&Entry| entry.resource == Resource::Service && entry.level == Level::Write;
         if self.prefixes.iter().any(|entry| writes(&entry)) {
@@ -66,7 +66,7 @@ impl Rights {
         Self { open, exact, prefixes }
     }
 
-    /// The rule that decides about this, if one does. Several with the same name count as one, with the strongest level.
+    /// The rule that applies to the named resource, if any. Rules with equal names are merged, with the highest level.
     pub fn decisive(&self, resource: Resource, name: &str) -> Option<Rule> {
         let (entry, prefix) = self.entry(resource, name)?;
         Some(Rule { resource: entry.resource, name: entry.name.to_string(), prefix, level: entry.level })
@@ -82,13 +82,13 @@ impl Rights {
         self.decisions(resource, Access::Read).all(|allowed| allowed)
     }
 
-    /// The decision of each rule about a resource, and that for names without a rule.
+    /// Whether each rule for `resource` allows `access`, and finally whether a name without a rule has that access.
     fn decisions(&self, resource: Resource, access: Access) -> impl Iterator<Item = bool> {
         let rest = self.longest_prefix(resource, "").map_or(self.open, |entry| entry.level.allows(access));
         self.entries_of(resource).map(move |entry| entry.level.allows(access)).chain([rest])
     }
 
-    /// The entry that decides about this, and whether it is one for a prefix.
+    /// The entry that applies to the named resource, and whether it is a prefix rule.
     fn entry(&self, resource: Resource, name: &str) -> Option<(&Entry, bool)> {
         let own = position(&self.exact, resource, name).ok().and_then(|at| self.exact.get(at));
         let found = own.map(|entry| (entry, false)).or_else(|| Some((self.longest_prefix(resource, name)?, true)));
@@ -114,7 +114,7 @@ impl Rights {
         }
     }
 
-    /// The rules about what is in one resource, exact ones and prefixes.
+    /// All entries for `resource`, both exact and prefix rules.
     fn entries_of(&self, resource: Resource) -> impl Iterator<Item = &Entry> {
         self.exact.iter().chain(&self.prefixes).filter(move |entry| entry.resource == resource)
     }

@@ -12,7 +12,7 @@ pub enum Resource {
     Agent,
     /// User events, by name.
     Event,
-    /// Intentions, by the service that they lead to.
+    /// Intentions, by their destination service.
     Intention,
     /// Keys.
     Key,
@@ -22,7 +22,7 @@ pub enum Resource {
     Mesh,
     /// Nodes, their own checks and their coordinates.
     Node,
-    /// The servers.
+    /// Operator tasks, such as managing the servers.
     Operator,
     /// Links to other clusters.
     Peering,
@@ -35,7 +35,7 @@ pub enum Resource {
 }
 
 impl Resource {
-    /// Every resource, by its word.
+    /// Every resource, sorted by keyword.
     pub const ALL: [Self; 13] = [
         Self::Acl,
         Self::Agent,
@@ -52,7 +52,7 @@ impl Resource {
         Self::Session,
     ];
 
-    /// The word for it in rules and messages.
+    /// The resource's keyword in rules and messages.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Acl => "acl",
@@ -71,12 +71,12 @@ impl Resource {
         }
     }
 
-    /// The resource with this word.
+    /// The resource with this keyword.
     pub fn named(word: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|resource| resource.word() == word)
     }
 
-    /// Whether rules for it name an individual resource.
+    /// Whether rules for this kind of resource take a name, as `service "web"` does.
     pub const fn has_names(self) -> bool {
         !matches!(self, Self::Acl | Self::Keyring | Self::Mesh | Self::Operator | Self::Peering)
     }
@@ -85,18 +85,18 @@ impl Resource {
 /// What may be done with a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Access {
-    /// To see it.
+    /// Reading the resource.
     Read,
-    /// To see all keys with a prefix.
+    /// Listing the keys under a prefix.
     List,
-    /// To change it.
+    /// Changing the resource.
     Write,
-    /// To change everything whose name begins with this one, existing or not.
+    /// Changing all resources under a name prefix, including those that do not exist yet.
     WriteBelow,
 }
 
 impl Access {
-    /// The word for it in rules and messages.
+    /// The keyword for this access in rules and messages.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Read => "read",
@@ -109,25 +109,25 @@ impl Access {
 /// The access that a rule grants. Of two rules for the same resource, the higher level applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Level {
-    /// To see it.
+    /// Allows reading.
     Read,
-    /// Also to list keys.
+    /// Allows reading, and listing keys.
     List,
-    /// Everything.
+    /// Allows every access.
     Write,
-    /// Nothing.
+    /// Denies every access.
     Deny,
 }
 
 impl Level {
-    /// The level with this word, in whatever case.
+    /// The level with this keyword, ignoring case.
     pub fn named(word: &str) -> Option<Self> {
         [Self::Read, Self::List, Self::Write, Self::Deny]
             .into_iter()
             .find(|level| word.eq_ignore_ascii_case(level.word()))
     }
 
-    /// The word for it in rules.
+    /// The level's keyword in rules.
     pub(crate) const fn word(self) -> &'static str {
         match self {
             Self::Read => "read",
@@ -137,7 +137,7 @@ impl Level {
         }
     }
 
-    /// Whether it is enough for this.
+    /// Whether this level grants `access`.
     pub(crate) const fn allows(self, access: Access) -> bool {
         match self {
             Self::Deny => false,
@@ -151,13 +151,13 @@ impl Level {
 /// Grants access to one resource, or to all whose names have a prefix.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Rule {
-    /// What it is about.
+    /// The kind of resource that the rule applies to.
     pub resource: Resource,
-    /// Which one; empty for those without names.
+    /// The resource's name or name prefix; empty for resources without names.
     pub name: String,
     /// Whether `name` is a prefix.
     pub prefix: bool,
-    /// What it gives.
+    /// The access that the rule grants.
     pub level: Level,
 }
 
@@ -173,7 +173,7 @@ impl Rule {
     }
 }
 
-/// As it is written in a policy.
+/// Formats the rule as it is written in a policy.
 impl fmt::Display for Rule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let word = self.resource.word();
@@ -191,7 +191,7 @@ impl fmt::Display for Rule {
     }
 }
 
-/// A name between quotes, with those characters escaped that would end it.
+/// Displays a name for use between double quotes, escaping quotes, backslashes and control characters.
 struct Quoted<'a>(&'a str);
 
 impl fmt::Display for Quoted<'_> {
@@ -207,11 +207,11 @@ impl fmt::Display for Quoted<'_> {
 /// A permission that a request needs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Right {
-    /// What is to be done.
+    /// The access that is needed.
     pub access: Access,
-    /// With what.
+    /// The kind of resource that is accessed.
     pub resource: Resource,
-    /// With which one; empty for those without names.
+    /// The resource's name; empty for resources without names.
     pub name: String,
 }
 
@@ -221,7 +221,7 @@ impl Right {
         Self { access, resource, name: name.to_owned() }
     }
 
-    /// The rule that gives it.
+    /// The rule that would grant this permission.
     pub fn rule(&self) -> Rule {
         let level = match self.access {
             Access::Read => Level::Read,

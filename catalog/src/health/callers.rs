@@ -1,4 +1,5 @@
-//! Which instances callers report on, and how many of them their reports may remove.
+//! Removal of instances from discovery when their callers report failed requests: which services may report, and how
+//! many instances they may remove.
 
 use super::{CALLERS, Subject, Target};
 use crate::command::LIVENESS_LEVEL;
@@ -7,7 +8,7 @@ use crate::model::{Service, Status, folded};
 use crate::store::{NodeRange, Store};
 use std::sync::Arc;
 
-/// Reports remove at most one of so many instances.
+/// Callers' failure reports may remove at most one in this many instances of a service from discovery.
 const INSTANCES_PER_REMOVAL: usize = 3;
 
 impl Store {
@@ -22,7 +23,7 @@ impl Store {
         self.target(&instance.node, Subject::Callers(instance.id.clone()))
     }
 
-    /// The instances that reports have removed.
+    /// The instances that are out of discovery because their callers have reported failures.
     pub fn removed_by_callers(&self) -> impl Iterator<Item = &Arc<Service>> {
         let critical = self.checks.with_status(Some(Status::Critical), NodeRange::ALL);
         critical
@@ -30,14 +31,14 @@ impl Store {
             .filter_map(|check| self.service(&check.node, &check.service_id))
     }
 
-    /// The services whose reports may remove this instance.
+    /// The calling services whose failure reports may remove this instance from discovery.
     pub fn reporters_of(&self, instance: &Service) -> impl Iterator<Item = &str> + use<'_> {
         let defaults = self.config_entries().get(Kind::ServiceDefaults, &instance.owner().folded());
         defaults.into_iter().flat_map(|row| row.entry.reporters()).filter(|name| !name.is_empty())
     }
 
-    /// How many more of this instance's peers reports may remove; negative if they have removed too many. A third of
-    /// those outside maintenance may go, as long as the minimum and at least one instance still pass.
+    /// How many more instances of this service callers' reports may remove from discovery; negative if over the limit.
+    /// The limit is a third of those outside maintenance, and the service's minimum (at least 1) must still pass.
     pub fn removals_left(&self, instance: &Service) -> isize {
         if self.feature_level() < LIVENESS_LEVEL || self.reporters_of(instance).next().is_none() {
             return -1;
@@ -54,7 +55,7 @@ impl Store {
             active += usize::from(!failing.iter().any(|check| check.id.is_maintenance()));
             ignored += usize::from(self.retention.ignores(peer));
             passing += usize::from(failing.is_empty());
-            // One that another check removes too does not count.
+            // An instance that also has another critical check does not count as removed by callers.
             removed += usize::from(
                 critical.next().is_some_and(|check| check.is_derived(CALLERS)) && critical.next().is_none(),
             );
@@ -70,7 +71,7 @@ impl Store {
         self.status_of(instance) == Status::Critical
     }
 
-    /// Whether reports may remove this instance now.
+    /// Whether callers' failure reports may remove this instance from discovery now.
     pub(crate) fn is_removable(&self, instance: &Service) -> bool {
         !self.is_critical(instance) && self.removals_left(instance) > 0
     }

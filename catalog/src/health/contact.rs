@@ -1,25 +1,25 @@
-//! The typed result of a failing check.
+//! Records what a failing check found at its target's address.
 //!
-//! [`Check`] is a released format without a field for it. It is stored as the second value of [`EXTRA_HEADER`], which no
-//! release with minimums shows.
+//! The stored format of [`Check`] is released and has no field for this. So the value is stored as the second value of
+//! [`EXTRA_HEADER`], which no release that supports service minimums shows.
 
 use super::{EXTRA_HEADER, is_refusal};
 use crate::model::{Check, CheckDefinition};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// The first value of the header if the check has no definition, and if its definition has no extra fields.
+/// Placeholders for the first value of `EXTRA_HEADER`: for a check without a definition, and one without extra fields.
 const NO_DEFINITION: &str = "null";
 const NO_EXTRA: &str = "{}";
 
-/// What is found at the address of an instance. The most promising is last.
+/// The state of an instance's port, as a check found it. Later variants are more likely to serve requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Contact {
     /// The connection is refused, or a database has another role than its callers need.
     Closed,
     /// No response arrives.
     Silent,
-    /// Nothing has tried the address.
+    /// No check has tried to connect to the port.
     #[default]
     Unknown,
     /// The instance responds, if only with an error.
@@ -38,7 +38,7 @@ impl Contact {
         }
     }
 
-    /// For results that are only text: those of earlier releases, and of consul-esm.
+    /// Infers the port state from a check's output. Results of earlier releases and of consul-esm have only that text.
     pub fn from_output(kind: &str, output: &str) -> Self {
         if is_refusal(kind, output) { Self::Closed } else { Self::Unknown }
     }
@@ -54,7 +54,7 @@ impl Check {
         Contact::ALL.into_iter().find(|contact| contact.as_str() == word)
     }
 
-    /// The definition as it was registered.
+    /// The check's definition as it was registered, without the port state that `with_contact` stores in it.
     pub fn plain_definition(&self) -> Option<Cow<'_, CheckDefinition>> {
         let definition = self.definition.as_deref()?;
         let Some([extra, _]) = definition.header.get(EXTRA_HEADER).map(Vec::as_slice) else {

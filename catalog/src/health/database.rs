@@ -1,10 +1,10 @@
 //! Recognizes the checks of databases. The catalog has no definition of an agent's check, but its output names the URL.
 //!
-//! `Store::apply` must not decide by these, since earlier releases apply the same entries.
+//! `Store::apply` must not depend on these functions, because earlier releases apply the same log entries without them.
 
 use crate::model::{Check, Status};
 
-/// Ends the output of a check that has found the primary of a database without shards.
+/// The suffix of a check's output when the check has found the primary of an unsharded database.
 pub const PRIMARY_SUFFIX: &str = ", as the primary";
 
 /// Whether a URL has a scheme of MySQL, even if the rest is not valid.

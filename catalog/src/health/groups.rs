@@ -5,11 +5,11 @@ use crate::shared_node::{SHARED_NODE, is_shared_node};
 use crate::store::{NodeRange, NodeVersions, SharedNodeVersion, Store};
 use std::sync::Arc;
 
-/// Targets that are read together, by folded names.
+/// A group of monitor targets that the leader reads together, identified by a folded node name or instance ID.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TargetGroup {
     Node(Arc<str>),
-    /// The shared node may have thousands of instances, so each is a group.
+    /// One instance of the shared node. That node may have thousands of instances, so each is its own group.
     SharedInstance(Arc<str>),
 }
 

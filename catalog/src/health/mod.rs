@@ -1,7 +1,7 @@
-//! A service's minimum of instances, what monitors check, and what callers may remove.
+//! Health features: a service's minimum of available instances, checks that monitors run, and callers' failure reports.
 //!
-//! While fewer instances pass than the minimum, the store *retains* failing ones, and discovery includes them. A retained
-//! instance is read with one more check, its marker. So partial stores carry the decision in a format that every release reads.
+//! While fewer instances pass than the minimum, the store *retains* failing ones: discovery still includes them. A read
+//! adds a synthetic *marker* check to each, so partial stores carry the decision in a format that every release reads.
 
 mod callers;
 mod compat;
@@ -31,16 +31,16 @@ const CALLERS: &str = "_callers";
 /// The header that holds the [extra fields](CheckDefinition::extra) as JSON. Earlier releases pass it on unchanged.
 pub const EXTRA_HEADER: &str = "X-Lictor-Definition";
 
-/// A decision of the leader.
+/// A health decision that the leader proposes to the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HealthCommand {
     /// Ends the retention of instances that have failed for too long.
     Expire,
-    /// What monitors and callers have found.
+    /// Applies the results that monitors and callers have voted on.
     Verdicts(Vec<Verdict>),
 }
 
-/// The result of the votes on one target. It applies only while that target is unchanged.
+/// The outcome of the monitors' or callers' votes on one target. It is ignored if the target has changed since.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verdict {
     pub(crate) node: NodeName,
@@ -52,13 +52,13 @@ pub struct Verdict {
 /// What a [`Verdict`] changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Decision {
-    /// With its output.
+    /// Sets the status and the output of the target's check.
     Status(Status, String),
     /// The check is removed, since it is no longer known whether the instance is reachable, or fails its callers.
     Unknown,
-    /// The instance, or the node of a ping, has been critical for too long.
+    /// Deregisters the instance, or the pinged node, because it has been critical for too long.
     Deregister,
-    /// As [`Self::Status`], for a check that does not pass.
+    /// As [`Self::Status`] for a check that does not pass, with the state of the target's port.
     Failure(Status, String, Contact),
 }
 
@@ -79,7 +79,7 @@ impl Verdict {
 }
 
 impl Decision {
-    /// The status and the output that it sets.
+    /// The status, output and port state that this decision gives the check; `None` if it removes something instead.
     pub(crate) fn result(&self) -> Option<(Status, &str, Option<Contact>)> {
         match self {
             Self::Status(status, output) => Some((*status, output, None)),
@@ -105,7 +105,7 @@ impl Check {
         }
     }
 
-    /// Whether it only marks its instance as retained.
+    /// Whether this is the synthetic check that marks a failing instance as retained, that is, still in discovery.
     pub fn is_marker(&self) -> bool {
         self.kind == MARKER
     }
@@ -115,7 +115,7 @@ impl Check {
         self.is_derived(REACHABLE) || self.is_derived(CALLERS)
     }
 
-    /// Whether it is the monitors' check of an instance's address.
+    /// Whether this is the check in which monitors record if an instance's address is reachable.
     pub(crate) fn is_reachability(&self) -> bool {
         self.is_derived(REACHABLE)
     }
@@ -125,13 +125,13 @@ impl Check {
     }
 }
 
-/// The ID of a check that lictor derives from another instance.
+/// Error for a check ID that is reserved for a synthetic check of another instance, such as `_reachable:<instance>`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the ID {:?} is reserved for another instance", &**.0)]
 pub struct ReservedId(CheckId);
 
 impl CheckId {
-    /// Refuses it for a check of this instance if lictor derives it from the ID of another.
+    /// Refuses this ID for a check of `service_id` if it is reserved for a synthetic check of another instance.
     pub fn ensure_unreserved(&self, service_id: &str) -> Result<(), ReservedId> {
         let id = folded(self);
         let (prefix, instance) = id.split_once(':').unwrap_or_default();
@@ -141,7 +141,7 @@ impl CheckId {
 }
 
 impl Instance {
-    /// Whether discovery includes it although it fails, because its service is below its minimum.
+    /// Whether the instance fails, but stays in discovery because too few of its service's instances pass.
     pub fn is_retained(&self) -> bool {
         self.checks.iter().any(|check| check.is_marker())
     }
@@ -153,12 +153,12 @@ impl Instance {
 }
 
 impl CheckDefinition {
-    /// The fields for which this stored struct has no place, by their names in the API.
+    /// The definition's fields that this struct's stored format lacks, by their API names. `EXTRA_HEADER` holds them.
     pub fn extra(&self) -> Map<String, Value> {
         self.header.get(EXTRA_HEADER).and_then(|values| serde_json::from_str(values.first()?).ok()).unwrap_or_default()
     }
 
-    /// See [`Self::extra`].
+    /// Replaces the fields that [`Self::extra`] returns.
     pub fn set_extra(&mut self, fields: Map<String, Value>) {
         self.header.remove(EXTRA_HEADER);
         if !fields.is_empty() {

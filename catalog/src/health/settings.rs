@@ -4,11 +4,11 @@ use crate::mesh::{ConfigEntry, Invalid};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The key of the minimum of instances.
+/// The `Meta` key for the minimum of instances that discovery should include, as a count or a percentage.
 pub const MINIMUM: &str = "lictor-min-available";
-/// The key of the switch for tests of reachability.
+/// The `Meta` key that makes monitors test whether the service's instances are reachable.
 pub const PROBE: &str = "lictor-probe";
-/// The key of the services whose reports may remove an instance.
+/// The `Meta` key that lists the calling services whose failure reports may remove an instance from discovery.
 pub const REPORTERS: &str = "lictor-reporters";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,7 +49,7 @@ impl Settings {
         if self.is_percent { 0 } else { self.minimum as usize }
     }
 
-    /// How many of these instances discovery should include.
+    /// The minimum as a count, for a service with this number of instances.
     pub(crate) fn minimum(self, instances: usize) -> usize {
         let minimum = self.minimum as usize;
         if self.is_percent { (instances * minimum).div_ceil(100) } else { minimum.min(instances) }
@@ -57,12 +57,12 @@ impl Settings {
 }
 
 impl ConfigEntry {
-    /// The services whose reports may remove an instance.
+    /// The calling services whose failure reports may remove an instance of this service from discovery.
     pub(super) fn reporters(&self) -> impl Iterator<Item = &str> {
         self.meta().get(REPORTERS).into_iter().flat_map(|names| names.split(',')).map(str::trim)
     }
 
-    /// Warnings, in ASCII, about what looks like a setting and has no effect.
+    /// Warnings, in ASCII, about `Meta` keys and values that look like health settings but have no effect.
     pub fn ignored_settings(&self) -> Vec<String> {
         let Self::ServiceDefaults(entry) = self else { return Vec::new() };
         let mut warnings = Vec::new();
@@ -70,7 +70,7 @@ impl ConfigEntry {
             let name = name.escape_default();
             warnings.push(format!(r#"Meta {REPORTERS} has the name "{name}": list services, as in "web,api""#));
         }
-        // Keys with a colon hold the entry's own newer fields.
+        // Keys with a colon are not settings: `mesh::additions` stores newer Consul fields under them.
         if let Some(key) = unknown_key(&entry.meta, |key| key.starts_with("lictor-") && !key.contains(':')) {
             let key = key.escape_default();
             warnings.push(format!(
@@ -81,7 +81,7 @@ impl ConfigEntry {
     }
 }
 
-/// `is_similar` gets each other key in lower case, and with dashes for underscores.
+/// The first key that is not a setting, but satisfies `is_similar` once it is in lower case and has `-` for `_`.
 fn unknown_key(meta: &BTreeMap<String, String>, is_similar: impl Fn(&str) -> bool) -> Option<&String> {
     let mut others = meta.keys().filter(|key| ![MINIMUM, PROBE, REPORTERS].contains(&key.as_str()));
     others.find(|key| is_similar(&key.to_ascii_lowercase().replace('_', "-")))

@@ -1,4 +1,5 @@
-//! What is voted on: external nodes by consul-esm's conventions, the shared node, the addresses of instances, and their callers' results.
+//! The targets that monitors and callers vote on: external nodes (by consul-esm's conventions), the shared node's
+//! checks, the addresses of instances, and the results of callers' requests.
 
 use super::{CALLERS, Contact, Decision, REACHABLE, Verdict};
 use crate::acl::{Access, Authorizer, Resource};
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 /// The ID of the check that monitors add to a node with `external-probe`.
 pub const PING_CHECK: &str = "externalNodeHealth";
-/// As for the checks of agents.
+/// Lower bound for `DeregisterCriticalServiceAfter`, the same as for the checks that agents run.
 const DEREGISTER_AFTER_MIN: Duration = Duration::from_secs(60);
 /// How long an external node may fail its ping before it is removed.
 const PING_FAILURE_MAX: Duration = Duration::from_secs(72 * 3600);
@@ -26,7 +27,7 @@ pub enum Subject {
     Check(CheckId),
     /// The address of an instance.
     Instance(ServiceId),
-    /// How an instance serves its callers.
+    /// The success of callers' requests to an instance.
     Callers(ServiceId),
 }
 
@@ -39,7 +40,7 @@ pub enum Test {
     Check(Box<CheckDefinition>),
     /// Opens a TCP connection to this host and port.
     Connect(String, u16),
-    /// Nothing: callers report what happens to their own requests.
+    /// No active test: callers report the results of their own requests.
     Reports,
 }
 
@@ -73,17 +74,17 @@ pub struct Target {
 }
 
 impl Target {
-    /// Changes with the test, and when the subject is registered anew.
+    /// A hash that identifies the target. It changes when the test changes or the subject is registered anew.
     pub const fn id(&self) -> u64 {
         self.id
     }
 
-    /// See [`Test`].
+    /// The test that a monitor runs for this target.
     pub const fn test(&self) -> &Test {
         &self.test
     }
 
-    /// The check that names it, without its definition. The catalog may lack it.
+    /// The check that holds the target's result, without its definition. It may not be in the catalog yet.
     pub const fn check(&self) -> &Check {
         &self.check
     }
@@ -93,20 +94,20 @@ impl Target {
         self.is_recorded.then_some(self.check.status)
     }
 
-    /// What its check has last found.
+    /// The state of the target's port in the last result of its check.
     pub const fn contact(&self) -> Contact {
         self.contact
     }
 
-    /// `false` for a passing instance that is only tested for comparison with the failing ones.
+    /// Whether verdicts apply to this target; not for a passing instance that is tested only as a control.
     pub const fn takes_verdicts(&self) -> bool {
         self.takes_verdicts
     }
 
-    /// How long it may be critical before it is deregistered.
+    /// How long the target may stay critical before it is deregistered; `None` for no limit.
     pub fn deregister_after(&self) -> Option<Duration> {
         match &self.test {
-            // The leader has one rule for all checks of that node, whether monitors run them or not.
+            // The leader deregisters the shared node's instances separately, whether or not monitors run their checks.
             _ if is_shared_node(&self.check.node) => None,
             Test::Ping(_) => Some(PING_FAILURE_MAX),
             Test::Check(check) if !self.check.service_id.is_empty() => {
@@ -124,13 +125,13 @@ impl Target {
         }
     }
 
-    /// The decision as a part of a command.
+    /// A verdict that applies `decision` to this target.
     pub fn verdict(&self, decision: Decision) -> Verdict {
         Verdict { node: self.check.node.clone(), subject: self.subject.clone(), target: self.id, decision }
     }
 }
 
-/// What targets depend on beside the rows of their nodes.
+/// The cluster-wide state that targets depend on. When it changes, all targets must be read again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TargetBasis {
     has_esm: bool,
@@ -141,7 +142,7 @@ fn has_flag(node: &Node, key: &str) -> bool {
     node.meta.get(key).is_some_and(|value| value == "true")
 }
 
-/// Monitors refuse some of these kinds, which is reported.
+/// Whether the definition describes a test to run at intervals. Monitors refuse some of these kinds, and report that.
 fn is_periodic(definition: &CheckDefinition) -> bool {
     let CheckDefinition { http, tcp, udp, grpc, os_service, .. } = definition;
     [http, tcp, udp, grpc, os_service].iter().any(|field| !field.is_empty())
@@ -153,7 +154,7 @@ impl Store {
         TargetBasis { has_esm: self.has_esm(), pools: self.retention.tested_pools() }
     }
 
-    /// Whether a target without votes is a trouble: monitors have run in this cluster, or a service asks for them.
+    /// Whether monitors should be running: they have run in this cluster before, or a service sets `lictor-probe`.
     pub fn expects_monitors(&self) -> bool {
         self.has_had_monitors() || self.retention.settings.values().any(|settings| settings.is_probed)
     }
@@ -171,7 +172,7 @@ impl Store {
         self.targets_among(node, self.services_of(node), self.checks_of(node))
     }
 
-    /// The targets of a node itself, and of these of its rows.
+    /// The targets of a node itself, and those of the given instances and checks on it.
     pub(super) fn targets_among<'a>(
         &self,
         node: &str,
@@ -190,7 +191,7 @@ impl Store {
         subjects.into_iter().filter_map(|subject| self.target(&node.name, subject)).collect()
     }
 
-    /// Whether its test is a bare connection to MySQL, which blocks a host that makes many of those.
+    /// Whether the target's test is a bare TCP connection to MySQL. MySQL blocks a host that opens many of them.
     pub fn is_mysql_address(&self, target: &Target) -> bool {
         let Target { test: Test::Connect(_, port), check: Check { node, service_id, .. }, .. } = target else {
             return false;

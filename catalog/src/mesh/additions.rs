@@ -1,7 +1,7 @@
-//! Fields that Consul has added to entries since their types here were released.
+//! Fields that Consul added to config entries after lictor had released its types for those entries.
 //!
-//! Servers of the previous release refuse stored keys that they do not know. So each
-//! is stored in the entry's `Meta` under its JSON pointer, and the API shows it in its place.
+//! Servers of the previous release refuse unknown keys in stored entries. So each added field is stored in the entry's
+//! `Meta` under its JSON pointer, and the API moves it back to that position.
 
 use super::{Invalid, Kind, Meta, Opaque};
 use lictor_notation::same;
@@ -10,14 +10,14 @@ use serde_json::Value;
 
 const PREFIX: &str = "lictor-field:";
 
-/// Added keys of one object.
+/// The fields that Consul has added to one JSON object of a config entry.
 struct Fields {
-    /// `None` for entries of any kind.
+    /// The kind of entry that has these fields; `None` for any kind.
     kind: Option<Kind>,
     /// The key of the enclosing object; empty at the top level.
     object: &'static str,
     keys: &'static [&'static str],
-    /// Set if the values are numbers.
+    /// The largest valid value, if the fields are numbers.
     max: Option<u32>,
 }
 impl Fields {
@@ -30,7 +30,7 @@ const FIELDS: &[Fields] = &[
     Fields::new(None, "PassiveHealthCheck", &["Consecutive5xx", "ConsecutiveGatewayFailure"], Some(u32::MAX)),
     Fields::new(None, "PassiveHealthCheck", &["EnforcingConsecutiveGatewayFailure"], Some(100)),
     Fields::new(Some(Kind::ServiceDefaults), "", &["MaxRequestHeadersKB"], Some(8192)),
-    // Only API gateways use the others.
+    // Only API gateways use the remaining fields.
     Fields::new(None, "Limits", &["PassiveHealthCheck"], None),
     Fields::new(Some(Kind::ApiGateway), "", &["TLS", "Defaults", "ExtAuthz"], None),
     Fields::new(Some(Kind::ApiGateway), "Listeners", &["MaxRequestHeadersKB"], Some(8192)),
@@ -40,7 +40,7 @@ const FIELDS: &[Fields] = &[
     Fields::new(Some(Kind::TcpRoute), "Services", &["TLS", "Limits"], None),
 ];
 
-/// The spelling and the maximum of a field of the object at this pointer.
+/// The canonical spelling and the maximum value of the added field `key`, in the object at the JSON pointer `parent`.
 fn find(kind: Kind, parent: &str, key: &str) -> Option<(&'static str, Option<u32>)> {
     let object = parent.rsplit('/').find(|name| name.parse::<usize>().is_err())?;
     let mut rows = FIELDS.iter().filter(|row| row.kind.is_none_or(|own| own == kind) && row.object == object);
@@ -52,7 +52,7 @@ fn location(meta_key: &str) -> Option<(&str, &str)> {
     meta_key.strip_prefix(PREFIX)?.rsplit_once('/')
 }
 
-/// Stores a key if it is one of these fields, and returns whether it is.
+/// Stores an unknown key in `meta` if it is one of the added fields, and returns whether it is.
 pub(super) fn store(kind: Kind, meta: &mut Meta, unknown: &UnknownKey<'_>) -> bool {
     let UnknownKey { path, key, value } = unknown;
     let names = path.strip_suffix(key).unwrap_or_default().split(['.', '[', ']']).filter(|name| !name.is_empty());
@@ -65,7 +65,7 @@ pub(super) fn store(kind: Kind, meta: &mut Meta, unknown: &UnknownKey<'_>) -> bo
     true
 }
 
-/// Checks these fields, and returns the author's own metadata.
+/// Validates the added fields that are stored in `meta`, and returns `meta` without them.
 pub(super) fn validate(kind: Kind, meta: &Meta) -> Result<Meta, Invalid> {
     let mut own = meta.clone();
     for (name, value) in meta {
@@ -78,7 +78,7 @@ pub(super) fn validate(kind: Kind, meta: &Meta) -> Result<Meta, Invalid> {
     Ok(own)
 }
 
-/// Moves the fields of a stored entry to their places. `None` if it has none.
+/// Moves the added fields of a stored entry from `Meta` back to their positions in its JSON. `None` if it has none.
 pub(super) fn restore(kind: Kind, meta: &Meta, stored: &str) -> Option<String> {
     meta.keys().find_map(|name| location(name))?;
     let mut entry: Value = serde_json::from_str(stored).ok()?;
@@ -98,7 +98,7 @@ pub(super) fn restore(kind: Kind, meta: &Meta, stored: &str) -> Option<String> {
     Some(entry.to_string())
 }
 
-/// The numeric fields of the object at this pointer.
+/// The numeric added fields that `meta` holds for the object at the JSON pointer `parent`.
 pub fn numbers(meta: &Meta, parent: &str) -> Opaque {
     let keys = FIELDS.iter().filter(|row| row.max.is_some()).flat_map(|row| row.keys);
     keys.filter_map(|key| {

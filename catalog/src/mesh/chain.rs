@@ -7,7 +7,7 @@ use super::{
 use std::collections::{BTreeMap, BTreeSet};
 
 document! {
-    /// How one service is reached.
+    /// The compiled discovery chain of one service.
     Chain {
         service_name: String = "ServiceName",
         namespace: String = "Namespace",
@@ -15,15 +15,15 @@ document! {
         datacenter: String = "Datacenter",
         /// Set if an override has changed the chain. It prefixes the names of clusters.
         customization_hash: String = "CustomizationHash" omitempty,
-        /// No router, splitter or resolver entry has shaped it.
+        /// Whether no router, splitter or resolver entry affects the chain.
         default: bool = "Default" omitempty,
         protocol: String = "Protocol" omitempty,
         service_meta: Meta = "ServiceMeta" omitempty,
         envoy_extensions: Vec<EnvoyExtension> = "EnvoyExtensions" omitempty,
         start_node: String = "StartNode" omitempty,
-        /// By `<type>:<name>`.
+        /// The chain's nodes, by `<type>:<name>`.
         nodes: BTreeMap<String, ChainNode> = "Nodes" omitempty,
-        /// By ID.
+        /// The chain's targets, by ID.
         targets: BTreeMap<String, ChainTarget> = "Targets" omitempty,
         auto_virtual_ips: Vec<String> = "AutoVirtualIPs",
         manual_virtual_ips: Vec<String> = "ManualVirtualIPs",
@@ -84,7 +84,7 @@ document! {
         /// Whether the target's SNI is the `ExternalSNI` of its `service-defaults`.
         external: bool = "External" omitempty,
         sni: String = "SNI" omitempty,
-        /// The name of its cluster.
+        /// The name of the target's Envoy cluster.
         name: String = "Name" omitempty,
     }
 
@@ -108,7 +108,7 @@ impl ChainNode {
         &self.routes[..last.map_or(self.routes.len(), |last| last + 1)]
     }
 
-    /// The splits that have a share.
+    /// The splits whose weight is above zero.
     pub fn weighted_splits(&self) -> impl Iterator<Item = &ChainSplit> {
         self.splits.iter().filter(|split| split.weight.0 > 0)
     }
@@ -135,9 +135,9 @@ impl Chain {
         targets
     }
 
-    /// Whether an override has changed its protocol. `connect_timeout` is that of the overrides it was requested with.
+    /// Whether an override has changed the chain's protocol. `connect_timeout` is the requested timeout override.
     pub fn has_other_protocol(&self, connect_timeout: TextDuration) -> bool {
-        // Only the hash shows which overrides had an effect, so it is compared with each that leaves the protocol.
+        // Only the hash shows which overrides had an effect, so compare it with all combinations without a protocol.
         let has_hash = |mode: &str, connect_timeout| {
             let mesh_gateway = MeshGateway { mode: mode.to_owned() };
             ChainOverrides { mesh_gateway, protocol: String::new(), connect_timeout }.digest()
@@ -154,7 +154,7 @@ fn fnv(bytes: &[u8]) -> u64 {
 }
 
 impl ChainOverrides {
-    /// Eight hexadecimal digits. They are part of Envoy's cluster names, and so of metrics, and therefore equal
+    /// A hash of the overrides in eight hex digits. It appears in Envoy's cluster names and metrics, so it must equal
     /// Consul's: FNV-1 over each field's name and value, combined as by Go's `hashstructure`.
     pub(super) fn digest(&self) -> String {
         let field = |name: &str, value: u64| fnv(&[fnv(name.as_bytes()).to_le_bytes(), value.to_le_bytes()].concat());

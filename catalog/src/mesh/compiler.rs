@@ -15,23 +15,23 @@ pub const CONNECT_TIMEOUT: TextDuration = SignedDuration(5_000_000_000);
 /// Maximum nesting of splitters, and maximum number of redirects in a row.
 const DEPTH_MAX: usize = 32;
 
-/// Maximum number of splits of a node. Nested splitters multiply theirs.
+/// Maximum number of splits in one splitter node, after nested splitters are flattened into it.
 const SPLITS_MAX: usize = 1024;
 
-/// Limits the steps and the nested splits of a chain. It decides whether a log entry is applied, so neither the limit
-/// nor what it counts may ever change. All other costs are limited by a [`Budget`].
+/// Maximum work for one chain, in bytes, counted for resolution steps and flattened splits. It decides whether a log
+/// entry is applied, so neither the value nor what it counts may ever change. A [`Budget`] limits all other costs.
 const WORK_MAX: usize = 8 << 20;
 
-/// The work of one step towards a target, apart from its name.
+/// Fixed amount that each resolution step counts towards `WORK_MAX`, in addition to the length of the target's names.
 const STEP_WORK: usize = 512;
 
-/// The cost of looking up a destination or a failover target, apart from its name.
+/// Fixed `Budget` cost of looking up a destination or a failover target, in addition to the length of its names.
 const LOOKUP_COST: usize = 64;
 
-/// How often a chain repeats the names of a target: in keys, IDs and SNIs.
+/// The number of copies of a target's names in a chain (in keys, IDs and SNIs), for estimating its cost.
 const NAME_COPIES: usize = 8;
 
-/// How much of a chain is built. Its errors and its cost are the same for both.
+/// How much of a chain the compiler builds. Both variants give the same errors and are charged the same cost.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Detail {
     Full,
@@ -147,7 +147,7 @@ struct Compiler<'a> {
     effective: ChainOverrides,
     /// The keys of the splitters that are being compiled, the outermost first.
     open_splitters: Vec<String>,
-    /// See [`WORK_MAX`].
+    /// The work so far, which [`WORK_MAX`] limits.
     work: usize,
     detail: Detail,
     budget: &'a mut Budget,
@@ -157,7 +157,7 @@ struct Compiler<'a> {
 
 /// Each method that adds a node returns its key.
 impl<'a> Compiler<'a> {
-    /// An upstream that is forced to TCP ignores routers and splitters.
+    /// Returns the router or splitter `entry`, or `None` if the upstream overrides the protocol to a non-HTTP one.
     fn unless_tcp<T>(&mut self, entry: Option<T>) -> Option<T> {
         let forced = &self.request.overrides.protocol;
         if entry.is_some() && !forced.is_empty() && !is_http(forced) {
@@ -176,7 +176,7 @@ impl<'a> Compiler<'a> {
     fn spend(&mut self, work: usize) -> Result<(), Invalid> {
         self.work += work;
         let fits = self.work <= WORK_MAX;
-        // Using up the budget keeps such a write out of the log.
+        // Beyond `WORK_MAX`, exhaust the budget too, so that the cost check refuses the write before it enters the log.
         self.charge(|| if fits { work } else { usize::MAX })?;
         if fits { Ok(()) } else { Err(self.too_large()) }
     }
@@ -189,7 +189,7 @@ impl<'a> Compiler<'a> {
         Invalid(format!("discovery chain {:?} is too large; use fewer routes, splits or targets", self.request.service))
     }
 
-    /// A setting of an entry, for a node or a target.
+    /// Charges the budget for a setting of an entry, and copies it. An outline gets the default value instead.
     fn copy<T: Clone + Default + serde::Serialize>(&mut self, setting: Option<&T>) -> Result<T, Invalid> {
         self.charge(|| setting.map_or(0, weight))?;
         Ok(if self.detail == Detail::Full { setting.cloned().unwrap_or_default() } else { T::default() })
@@ -230,7 +230,7 @@ impl<'a> Compiler<'a> {
         Ok(self.add("router", qualified(service), ChainNode { routes, ..ChainNode::default() }))
     }
 
-    /// Naming a subset bypasses the service's splitter.
+    /// Adds the splitter or else the resolver of a destination. Naming a subset bypasses the service's splitter.
     fn destination(&mut self, service: &str, subset: &str) -> Result<String, Invalid> {
         self.charge(|| LOOKUP_COST + weight(&service) + subset.len())?;
         let splitter = if subset.is_empty() { self.entries.splitter(service) } else { None };
@@ -434,7 +434,7 @@ impl<'a> Compiler<'a> {
     }
 }
 
-/// A split of an inner splitter, as a split of the outer one.
+/// Flattens a split of a nested splitter into the `outer` split that leads to it, multiplying their weights.
 fn nested(outer: &Split, inner: &ChainSplit) -> ChainSplit {
     let own = &inner.definition;
     let definition = Split {

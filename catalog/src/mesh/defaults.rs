@@ -14,7 +14,7 @@ document! {
         proxy: ProxyDefaults = "ProxyDefaults",
         /// The `service-defaults` of the proxy's destination, or of the gateway itself.
         service: ServiceDefaults = "ServiceDefaults",
-        /// By upstream, for those whose `service-defaults` name a protocol.
+        /// The protocol of each upstream whose `service-defaults` sets one.
         protocols: BTreeMap<String, String> = "UpstreamProtocols",
     }
 }
@@ -34,14 +34,14 @@ impl ConfigEntries {
     }
 }
 
-/// Sets the value to the first of the fallbacks that is set, unless it is set itself.
+/// If `value` is unset (has its default), replaces it by the first of the `fallbacks` that is set.
 fn inherit<T: Clone + Default + PartialEq>(value: &mut T, fallbacks: [&T; 2]) {
     if is_default(value) {
         *value = fallbacks.into_iter().find(|fallback| !is_default(*fallback)).cloned().unwrap_or_default();
     }
 }
 
-/// Adds the settings that have a value, unless the map has their key.
+/// Adds each setting whose key `config` lacks, unless its value is null, empty or 0.
 fn inherit_keys<'a>(config: &mut Opaque, settings: impl IntoIterator<Item = (&'a str, Value)>) {
     for (key, value) in settings {
         if !value.is_null() && value != "" && value != 0 {
@@ -69,7 +69,7 @@ impl Proxy {
         let CentralDefaults { proxy: global, service, .. } = defaults;
         let common = weight(&(global.protocol(), [&self.mesh_gateway, &service.mesh_gateway, &global.mesh_gateway]));
         let search = service.upstream_config.as_ref().map_or(0, |configuration| configuration.overrides.len());
-        // The result is copied several times on its way to a response.
+        // Half the read limit, because the merged proxy is copied several times before it is in a response.
         let mut budget = Budget::new(READ_MAX / 2);
         for upstream in &self.upstreams {
             let own = (upstream.configs(defaults), defaults.protocols.get(&upstream.destination_name));

@@ -129,7 +129,7 @@ pub(super) fn validate_path(key: &str, path: &str) -> Result<(), Invalid> {
     Ok(())
 }
 
-/// Signed nanoseconds. It is read from a number or from Go's notation, and written in that notation if `TEXT`.
+/// A signed duration in ns. It is read from a number or a Go duration string, and written as such a string if `TEXT`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct SignedDuration<const TEXT: bool>(pub i64);
 
@@ -140,7 +140,7 @@ pub type TextDuration = SignedDuration<true>;
 pub type NanoDuration = SignedDuration<false>;
 
 impl<const TEXT: bool> SignedDuration<TEXT> {
-    /// `None` unless it is positive.
+    /// The value as a `Duration`; `None` unless it is positive.
     pub fn get(self) -> Option<Duration> {
         u64::try_from(self.0).ok().filter(|nanos| *nanos > 0).map(Duration::from_nanos)
     }
@@ -166,7 +166,7 @@ impl<'de, const TEXT: bool> Deserialize<'de> for SignedDuration<TEXT> {
             let span = parse_duration(or(rest, "0")).map_err(|_bad| NumberError::Duration(text.to_owned()))?;
             Ok(i64::try_from(span.as_nanos()).unwrap_or(i64::MAX) * sign)
         };
-        // The minimum has no notation that could be read again.
+        // `i64::MIN` is excluded, because its text form could not be parsed back.
         deserializer.deserialize_any(Scaled { factor: 1, parse }).map(|nanos| Self(nanos.max(-i64::MAX)))
     }
 }
@@ -209,7 +209,7 @@ enum NumberError {
     Percentage(String),
 }
 
-/// Reads a number and multiplies it, or parses a string.
+/// A serde visitor that multiplies a number by `factor`, or converts a string with `parse`.
 struct Scaled {
     factor: i32,
     parse: fn(&str) -> Result<i64, NumberError>,

@@ -32,15 +32,15 @@ fn row_key(kind: Kind, name: &str) -> RowKey {
 #[derive(Clone, Default, PartialEq)]
 pub struct ConfigEntries {
     rows: OrdMap<RowKey, ConfigRow>,
-    /// The folded name of a service, and an entry that has it among its [destinations](ConfigEntry::destinations).
+    /// Reverse index: pairs of a folded service name and an entry that has the service as a destination.
     references: OrdSet<(Arc<str>, RowKey)>,
     /// The destinations of the intentions that have an ID, by that ID.
     intention_ids: OrdMap<String, Arc<str>>,
     /// The `service-intentions` entries that pass validation. Imports and earlier releases may have stored others.
     valid_intentions: OrdSet<Arc<str>>,
-    /// The [weight](ConfigEntry::weight) of each entry.
+    /// The estimated cost of reading each entry, in bytes: its [weight](ConfigEntry::weight).
     weights: OrdMap<RowKey, usize>,
-    /// The sum of the weights for each kind, in the order of [`Kind::ALL`].
+    /// The sum of the entries' read costs for each kind, in the order of [`Kind::ALL`].
     totals: [u64; Kind::ALL.len()],
     /// The last change of any entry.
     pub(crate) index: Index,
@@ -131,7 +131,7 @@ impl ConfigEntries {
         kinds.iter().map(|kind| self.totals[*kind as usize]).sum::<u64>().try_into().unwrap_or(usize::MAX)
     }
 
-    /// The cost of the central defaults of a service.
+    /// The cost of reading a service's `service-defaults` and the `proxy-defaults`.
     pub(crate) fn defaults_weight(&self, service: &str) -> usize {
         self.total_weight(&[Kind::ProxyDefaults]) + self.weight(Kind::ServiceDefaults, service)
     }
@@ -205,7 +205,7 @@ impl ConfigEntries {
     }
 }
 
-/// A copy of entries that were read, without their indexes or any check.
+/// Builds a table from entries that a query returned. They are not validated, and their Raft indexes are 0.
 impl FromIterator<Arc<ConfigEntry>> for ConfigEntries {
     fn from_iter<I: IntoIterator<Item = Arc<ConfigEntry>>>(entries: I) -> Self {
         let mut table = Self::default();

@@ -14,14 +14,14 @@ use std::sync::Arc;
 const CHAIN_KINDS: [Kind; 4] =
     [Kind::ServiceDefaults, Kind::ServiceResolver, Kind::ServiceRouter, Kind::ServiceSplitter];
 
-/// The cost of following one reference between entries, apart from the name.
+/// Fixed `Budget` cost of following one reference between entries, in addition to the length of the referrer's name.
 const REFERENCE_COST: usize = 128;
-/// The [work](crate::Applied::work) for one node or target of a chain, and the number of sources that take one unit.
+/// Estimates for [`work`](crate::Applied::work): µs per node or target of a chain, and intention sources per µs.
 const CHAIN_STEP_WORK: usize = 8;
 const SOURCES_PER_WORK: usize = 16;
 
 impl ConfigEntries {
-    /// The table after an entry is written or deleted, unless a leader with this table would refuse that.
+    /// A copy of the table with an entry written or deleted (`None`). Fails if a leader would refuse that change.
     pub fn with_change(&self, kind: Kind, name: &str, entry: Option<Arc<ConfigEntry>>) -> Result<Self, Invalid> {
         self.check_cost(kind, name, entry.clone())?;
         let mut after = self.clone();
@@ -30,8 +30,8 @@ impl ConfigEntries {
         Ok(after)
     }
 
-    /// Checks these entries, which differ from `before` in the one with this kind and name. Also returns the
-    /// [work](crate::Applied::work) of that.
+    /// Validates the table after a change of the entry with this kind and name; `before` is the table until then. Also
+    /// returns the estimated [time](crate::Applied::work) of the validation, in µs.
     pub(crate) fn check_change(&self, before: &Self, kind: Kind, name: &str) -> (Result<(), Invalid>, usize) {
         let mut checker = Checker::new(self, Budget::UNLIMITED);
         (checker.check_change(before, kind, name), checker.work)
@@ -45,7 +45,7 @@ impl ConfigEntries {
 
         let mut after = self.clone();
         after.set(kind, name, entry, self.index);
-        // An entry of an earlier release may be larger, and can shrink step by step.
+        // An earlier release may have stored an entry above the limit. Allow changes that do not make it larger.
         ensure!(
             after.weight(kind, name) <= ENTRY_MAX.max(self.weight(kind, name)),
             "{kind} {name:?} is too large: reading it would take more than {} MiB; use fewer or shorter values",
@@ -54,7 +54,7 @@ impl ConfigEntries {
 
         let mut checker = Checker::new(&after, Budget::new(WRITE_MAX));
         let result = checker.check_change(self, kind, name);
-        // Oversized entries of an earlier release may refer to each other, and one of them has to go first.
+        // Allow a deletion if a chain was already too large, or an earlier release's entries could not be removed.
         let is_cleanup = || {
             let mut earlier = Checker::new(self, Budget::new(WRITE_MAX));
             after.get(kind, name).is_none()
@@ -89,14 +89,14 @@ impl ConfigEntries {
 /// The protocols of a gateway's listeners, by the folded names of their services.
 type Listeners<'a> = BTreeMap<Cow<'a, str>, Vec<&'a str>>;
 
-/// The checks of one write, which share a budget.
+/// Validates one write against the other config entries, within one cost budget.
 struct Checker<'a> {
     entries: &'a ConfigEntries,
     budget: Budget,
     work: usize,
-    /// Whether a chain has exceeded its own limit.
+    /// Whether compiling any one chain has cost more than `CHAIN_MAX`.
     has_large_chain: bool,
-    /// By name, so that a gateway is not searched again for each of its services.
+    /// A cache of each gateway's listeners, by gateway name, so that it is not searched again for each of its services.
     gateways: BTreeMap<&'a str, Listeners<'a>>,
 }
 
@@ -171,7 +171,7 @@ impl<'a> Checker<'a> {
         Ok(found)
     }
 
-    /// Whether a chain compiles depends neither on the datacenter nor on the trust domain.
+    /// Compiles a service's chain to validate it. The datacenter and the trust domain do not affect its validity.
     fn chain(&mut self, service: &str) -> Result<Chain, Invalid> {
         let request =
             ChainRequest { service: service.to_owned(), datacenter: "dc1".to_owned(), ..ChainRequest::default() };
@@ -197,8 +197,8 @@ impl<'a> Checker<'a> {
         self.check_permissions(&chain)
     }
 
-    /// A service behind a TCP listener may change its protocol, as long as it needs no routing. Otherwise neither could
-    /// ever change.
+    /// Checks a service's protocol against the gateway's listeners for it. A TCP listener accepts any protocol while
+    /// the service needs no routing; otherwise neither the service nor the listener could change its protocol first.
     fn check_listeners(&mut self, gateway: &'a IngressGateway, chain: &Chain) -> Result<(), Invalid> {
         if !self.gateways.contains_key(&*gateway.name) {
             self.charge(self.entries.weight(Kind::IngressGateway, &gateway.name))?;

@@ -64,7 +64,7 @@ pub enum IntentionChange {
     DeleteById(String),
 }
 
-/// Documents omit fields, which binary formats cannot do.
+/// Serializes an intention as JSON text, because binary formats cannot omit `omitempty` fields.
 mod json_text {
     use super::Intention;
     use serde::{Deserialize, Deserializer, Serializer, de, ser};
@@ -145,7 +145,7 @@ impl Intention {
     }
 }
 
-/// An intention in its entry. Reads select these first, because an [`Intention`] copies fields of the entry.
+/// A borrowed intention. Reads filter these first, because building an [`Intention`] copies fields of the entry.
 #[derive(Clone, Copy)]
 pub(crate) struct IntentionRef<'a> {
     row: &'a ConfigRow,
@@ -211,7 +211,7 @@ impl ConfigEntries {
             .next()
     }
 
-    /// Whether the entry with exactly this destination may allow any request of the source; `None` if it does not decide.
+    /// Whether the entry named exactly `destination` may allow requests from `source`; `None` if no intention matches.
     pub(crate) fn may_call(&self, source: &str, destination: &str) -> Option<bool> {
         let row = self.get(Kind::ServiceIntentions, destination)?;
         let matching = intentions_of(row).filter(|intention| intention.matches_source(source));
@@ -244,7 +244,7 @@ impl IntentionChange {
         }
     }
 
-    /// The name of the entry, and the entry after the change; `None` if no source is left.
+    /// Applies the change to a copy of its config entry. Returns its name, and the copy unless no source is left.
     pub(crate) fn apply(&self, entries: &ConfigEntries) -> Result<(String, Option<Arc<ConfigEntry>>), Invalid> {
         let name = self.destination(entries).ok_or_else(|| match self {
             Self::Update(intention) => Invalid(format!("Cannot modify non-existent intention: '{}'", intention.id)),

@@ -105,7 +105,7 @@ impl Proxy {
         weak::decode(value).map(|(proxy, _)| proxy)
     }
 
-    /// Gives upstreams without a type the usual one, as an agent does and the catalog does not.
+    /// Sets the type of untyped upstreams to `service`. Agent registrations do this; catalog registrations do not.
     #[must_use]
     pub fn with_upstream_types(mut self) -> Self {
         for upstream in self.upstreams.iter_mut().filter(|upstream| upstream.destination_type.is_empty()) {
@@ -142,7 +142,7 @@ impl Proxy {
         serde_json::to_string(self).expect("the keys of documents are strings")
     }
 
-    /// What is wrong with it as the settings of a service of this kind.
+    /// The validation errors of these settings, for a service of this kind.
     pub fn problems(&self, kind: ServiceKind) -> Vec<String> {
         let mut problems = Vec::new();
         if kind != ServiceKind::ConnectProxy {
@@ -182,7 +182,7 @@ impl Proxy {
 }
 
 impl Upstream {
-    /// The usual [`Self::destination_type`].
+    /// The default [`Self::destination_type`].
     pub const SERVICE: &str = "service";
 
     /// Whether it names a service, and not a prepared query.
@@ -239,7 +239,7 @@ impl EnvoyExtension {
             )
     }
 
-    /// Whether it leaves gateways alone.
+    /// Whether the extension applies only to sidecar proxies, and not to gateways.
     pub fn is_for_sidecars(&self) -> bool {
         match self.arguments.iter().find(|(key, _)| lictor_notation::same(key, "ProxyType")) {
             Some((_, kind)) => kind == ServiceKind::ConnectProxy.as_str(),

@@ -7,12 +7,12 @@ use std::fmt;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// A text that is never printed by mistake.
+/// A secret string, which `Debug` does not print.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secret(String);
 
 impl Secret {
-    /// The text itself, for those who may know it.
+    /// The secret in plain text.
     pub fn reveal(&self) -> &str {
         &self.0
     }
@@ -70,11 +70,11 @@ pub struct Grants {
     pub policies: Vec<Uuid>,
     /// Ids of roles; a role has none.
     pub roles: Vec<Uuid>,
-    /// Rules for services.
+    /// The service identities.
     pub services: Vec<ServiceIdentity>,
-    /// Rules for agents.
+    /// The node identities.
     pub nodes: Vec<NodeIdentity>,
-    /// Rules for common purposes.
+    /// The templated policies.
     pub templates: Vec<TemplatedPolicy>,
 }
 
@@ -140,7 +140,7 @@ pub struct Token {
     pub grants: Grants,
     /// Whether it is valid only in this datacenter.
     pub local: bool,
-    /// The auth method whose login made it; empty for others.
+    /// The auth method whose login created the token; empty for other tokens.
     pub method: String,
     /// Unix time in ms at which it was made.
     pub created_ms: u64,
@@ -162,10 +162,10 @@ impl Token {
     }
 }
 
-/// The texts of a token as its creator wrote them, for clients that compare texts. Each is empty if it is the usual one.
+/// A token's accessor and times as written, for clients that compare strings. A field is empty if it was canonical.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenSpelling {
-    /// The accessor, with capital letters.
+    /// The accessor, if it was written with capital letters.
     pub accessor: String,
     /// The time of creation, with its zone and precision, if another system recorded it.
     pub creation: String,

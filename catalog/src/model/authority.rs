@@ -27,7 +27,7 @@ pub struct Authority {
     pub certificate: Bytes,
     /// The private key, PKCS#8 DER. It can be used to impersonate any service, so it is never shown.
     pub key: Bytes,
-    /// Parameters of the certificates that it issues. A new authority may leave the defaults.
+    /// Parameters of the certificates that the CA issues. A new authority may have the default values.
     pub signing: Signing,
     /// The entry of the log that created it.
     pub create_index: Index,
@@ -58,12 +58,12 @@ impl Default for Signing {
     }
 }
 
-/// What the CA has beside its active root, once it was configured at the mesh's feature level.
+/// The CA's settings and earlier roots. It exists once the CA was configured at `MESH_LEVEL` or later.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rotation {
     /// The settings as they were written, in JSON, without a private key.
     pub config: String,
-    /// Whether they were written with `ForceWithoutCrossSigning`.
+    /// Whether the settings were written with `ForceWithoutCrossSigning`.
     pub forced: bool,
     /// The active root as signed by its predecessor, in DER, or nothing. Leaves carry it, so that they are accepted by
     /// peers that have not seen the new root yet.
@@ -75,7 +75,7 @@ pub struct Rotation {
 /// A root that no longer signs, but is still trusted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetiredRoot {
-    /// Without its key.
+    /// The root, without its private key.
     pub root: Authority,
     /// What [`Rotation::cross_signed`] was while it was active.
     pub cross_signed: Bytes,
@@ -83,7 +83,7 @@ pub struct RetiredRoot {
     pub until_ms: u64,
 }
 
-/// Without the key.
+/// Omits the private key.
 impl fmt::Debug for Authority {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Authority")

@@ -7,7 +7,7 @@ use std::time::Duration;
 /// Consul's autopilot settings, with its defaults. A catalog in which they were never set has the defaults, at index 0.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Autopilot {
-    /// Failed servers are removed from the configuration: when another one takes their place, or after a while.
+    /// Whether failed servers are removed from the Raft configuration, once they are replaced or after a delay.
     pub cleanup_dead_servers: bool,
     /// Maximum time since the leader heard from a healthy server.
     pub last_contact_threshold: Duration,
@@ -21,9 +21,9 @@ pub struct Autopilot {
     /// Stored and returned, but without effect, like the next two: Consul has redundancy zones and upgrades by
     /// migration only in its Enterprise release.
     pub redundancy_zone_tag: String,
-    /// See above.
+    /// Stored and returned, but without effect.
     pub disable_upgrade_migration: bool,
-    /// See above.
+    /// Stored and returned, but without effect.
     pub upgrade_version_tag: String,
     /// The entry of the log that set it first.
     pub create_index: Index,

@@ -9,7 +9,7 @@ const DETAIL_MAX: usize = 1024;
 /// A problem of one agent.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Condition {
-    /// The [name](ConditionKind::name) of its kind. It is text, so that servers can store the kinds of later releases.
+    /// The [name](ConditionKind::name) of the kind. It is a string, so that servers can store kinds of later releases.
     pub name: String,
     /// Warning or critical.
     pub status: Status,
@@ -18,14 +18,14 @@ pub struct Condition {
 }
 
 impl Condition {
-    /// Shortens a long `detail`.
+    /// Creates a condition, truncating `detail` to `DETAIL_MAX` bytes.
     pub fn new(kind: ConditionKind, detail: impl Into<String>) -> Self {
         let mut detail = detail.into();
         detail.truncate(detail.floor_char_boundary(DETAIL_MAX));
         Self { name: kind.name().to_owned(), status: kind.status(), detail }
     }
 
-    /// `None` for a kind of a later release.
+    /// The condition's kind; `None` if only a later release knows it.
     pub fn kind(&self) -> Option<ConditionKind> {
         ConditionKind::ALL.iter().copied().find(|kind| kind.name() == self.name)
     }
@@ -58,7 +58,7 @@ macro_rules! kinds {
                 match self { $(Self::$kind => Status::$status,)+ }
             }
 
-            /// A few words for lists.
+            /// A short title for lists of conditions.
             pub const fn title(self) -> &'static str {
                 match self { $(Self::$kind => $title,)+ }
             }

@@ -75,7 +75,7 @@ impl Coordinate {
         self.adjustment
     }
 
-    /// Seconds through the space, without the adjustments.
+    /// The distance in seconds, including both heights but not the adjustments.
     pub fn raw_distance(&self, other: &Self) -> f64 {
         let squares = self.vector.iter().zip(&other.vector).map(|(a, b)| (a - b) * (a - b));
         squares.sum::<f64>().sqrt() + self.height + other.height

@@ -1,15 +1,15 @@
-//! Fields of a service that its first layout has no place for.
+//! Fields that were added to a service after its stored format was released.
 
 use super::service::{Locality, ServicePort};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// What may be added to a service without changing the bytes of those that do not have it.
+/// Optional fields of a service, encoded so that a service without the newer ones keeps its original bytes.
 ///
 /// A locality was the last field of the first layout, written as an option: 0, or 1 and the locality. Services with ports
 /// use the next number, which needs feature level 2.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Extension {
-    /// Where the instance runs, in the words of its cloud.
+    /// The instance's region and zone, as its cloud provider names them.
     pub locality: Option<Locality>,
     /// The ports of an instance with several; the default one is also its `port`.
     pub ports: Vec<ServicePort>,
@@ -22,7 +22,7 @@ enum Layout {
     Ports(Option<Locality>, Vec<ServicePort>),
 }
 
-/// In JSON, the first layout is a locality or `null`.
+/// The JSON form of an `Extension`: a locality or `null` in the original format, or else a `Layout`.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Readable {

@@ -7,15 +7,15 @@ use std::sync::Arc;
 /// An entry of the journal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JournalEntry {
-    /// The entry of the log that did it.
+    /// The index of the log entry that caused the event.
     pub index: Index,
-    /// When, in ms since 1970.
+    /// The time of the event, in ms since 1970.
     pub unix_ms: u64,
     /// What happened.
     pub event: Event,
 }
 
-/// What can happen to something of the catalog, or to a server.
+/// A change in the catalog or in a server's state, as the journal records it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Event {
     /// A node was added, changed, or removed with everything on it.
@@ -36,7 +36,7 @@ pub enum Event {
         /// The kind of change.
         turn: Turn,
     },
-    /// The status of a check changed, below feature level 17.
+    /// The status of a check changed. From feature level 17, `CheckResult` is recorded instead.
     Check {
         /// The node of the check.
         node: NodeName,
@@ -44,13 +44,13 @@ pub enum Event {
         id: CheckId,
         /// The name of the check.
         name: Arc<str>,
-        /// The service that it is about; empty for the node.
+        /// The check's service; empty for a node check.
         service: ServiceName,
-        /// The status until then.
+        /// The previous status.
         from: Status,
-        /// The status from then on.
+        /// The new status.
         to: Status,
-        /// The beginning of the output that came with it.
+        /// The check's output at the change, truncated.
         output: Arc<str>,
     },
     /// A key was written or deleted. Its value is not recorded.
@@ -75,15 +75,15 @@ pub enum Event {
         id: CheckId,
         /// The name of the check.
         name: Arc<str>,
-        /// The service that it is about; empty for the node.
+        /// The check's service; empty for a node check.
         service: ServiceName,
-        /// The instance that it is about; empty for the node.
+        /// The check's instance; empty for a node check.
         instance: ServiceId,
-        /// The status until then; `None` if the check has had no other.
+        /// The previous status; `None` if this is the check's first status.
         from: Option<Status>,
-        /// The status from then on.
+        /// The new status.
         to: Status,
-        /// The beginning of the output that came with it.
+        /// The check's output at the change, truncated.
         output: Arc<str>,
     },
 }
@@ -108,7 +108,7 @@ pub enum ServerState {
     Follows,
     /// The server's log lags behind the leader's by more than the limit.
     Trails {
-        /// By how many entries, when that was noticed.
+        /// The lag in log entries when the leader noticed it.
         entries: u64,
     },
     /// The server does not respond to the leader.
@@ -116,13 +116,13 @@ pub enum ServerState {
 }
 
 impl ServerState {
-    /// Whether nothing is wrong with it.
+    /// Whether the server leads, or keeps up with the leader.
     pub const fn is_well(self) -> bool {
         matches!(self, Self::Leads | Self::Follows)
     }
 }
 
-/// The kinds of events. The numbers are their places in the journal.
+/// The kinds of events. Each discriminant is the position of that kind's list in the journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum EventKind {
     /// [`Event::Node`]
@@ -174,14 +174,14 @@ impl Event {
 /// A service that is looked up from a node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Dependency {
-    /// The instance that looks it up; empty if only the node is known. A value that begins with NUL names a service instead.
+    /// The encoded `Attribution`: the calling instance's ID, empty if only the node is known, or a NUL-prefixed value.
     pub by: ServiceId,
     /// The service that is looked up.
     pub service: ServiceName,
 }
 
-/// Whom an agent has attributed a look-up to, at the time of the look-up. It is stored in [`Dependency::by`], where earlier
-/// releases take the name of a service for an instance that is gone.
+/// The caller to which an agent attributes a service look-up. It is encoded in [`Dependency::by`], where earlier
+/// releases read an encoded service name as the ID of an instance that no longer exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Attribution<'a> {
     Node,
@@ -189,15 +189,15 @@ pub enum Attribution<'a> {
     Instance(&'a str),
     /// The service that a token or a sidecar has identified.
     Service(&'a str),
-    /// The node's only other service.
+    /// The probable caller: the only other service on the node.
     Probable(&'a str),
-    /// A caller that keeps finding no healthy instance, as its own encoded attribution.
+    /// A caller whose look-ups keep finding no healthy instance. The value is that caller's encoded attribution.
     Miss(&'a str),
-    /// No caller: the leader keeps the evidence that a lost service existed.
+    /// Not a caller: the leader's record that a service with no instances left once existed.
     Evidence,
-    /// No caller: the leader has seen the service down while callers missed it.
+    /// Not a caller: the leader's record that the service was down while callers were looking it up.
     Outage,
-    /// No caller: the leader has seen the end of that outage.
+    /// Not a caller: the leader's record that the service has recovered from an outage.
     Recovery,
 }
 

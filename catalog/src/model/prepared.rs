@@ -16,7 +16,7 @@ pub struct PreparedQuery {
     pub session: Option<Uuid>,
     /// The token whose permissions apply when the query is run; empty for the caller's.
     pub token: String,
-    /// The strings of `service` are filled in from the name that is asked for.
+    /// Whether and how the strings of `service` are filled in from the requested name.
     pub template: Template,
     /// What is looked up.
     pub service: ServiceQuery,
@@ -41,16 +41,16 @@ impl PreparedQuery {
 /// How a query's strings are filled in.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Template {
-    /// The type is `name_prefix_match`, the only one there is. Without a type nothing is filled in, and the other
+    /// Whether the template's type is `name_prefix_match`, the only type. Otherwise nothing is filled in, and the other
     /// fields are only stored and returned.
     pub prefix_match: bool,
     /// Matched against the whole name that is asked for, for `${match(N)}`; empty for none.
     pub regexp: String,
-    /// Tags that come out empty are left out, not required.
+    /// Whether tags that are empty after interpolation are dropped from the query.
     pub remove_empty_tags: bool,
 }
 
-/// Which instances of a service are meant.
+/// The criteria by which a prepared query selects the instances of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceQuery {
     /// The service's name.
@@ -66,9 +66,9 @@ pub struct ServiceQuery {
     pub near: String,
     /// Tags that instances must have, and, with a leading `!`, must not have.
     pub tags: Vec<String>,
-    /// Metadata that their nodes must have.
+    /// Metadata that the instances' nodes must have.
     pub node_meta: BTreeMap<String, String>,
-    /// Metadata that they must have themselves.
+    /// Metadata that the instances must have.
     pub service_meta: BTreeMap<String, String>,
     /// Only proxies and native instances of the mesh.
     pub connect: bool,
@@ -81,7 +81,7 @@ pub struct Failover {
     pub nearest: u32,
     /// Datacenters, in this order. Unknown ones are ignored.
     pub datacenters: Vec<String>,
-    /// Targets that replace both of the above.
+    /// An ordered list of targets, as an alternative to `nearest` and `datacenters`.
     pub targets: Vec<FailoverTarget>,
 }
 

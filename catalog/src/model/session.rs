@@ -46,11 +46,11 @@ impl Session {
 pub struct ServiceCheck {
     /// The check.
     pub id: CheckId,
-    /// Empty or `default`; there are no others. See [`Self::older`].
+    /// Empty or `default`, the only namespace. [`Self::older`] stores a marker here instead.
     pub namespace: String,
 }
 
-/// A marker in place of a namespace; it is not a valid name of one.
+/// Stored in `ServiceCheck::namespace` to mark a check from the legacy field `Checks`. It is not a valid namespace.
 const OLDER: &str = "(Checks)";
 
 impl ServiceCheck {
@@ -60,7 +60,7 @@ impl ServiceCheck {
         Self { id, namespace: OLDER.to_owned() }
     }
 
-    /// Whether [`Self::older`] made it.
+    /// Whether the check comes from the legacy field `Checks`: see [`Self::older`].
     pub fn is_older(&self) -> bool {
         self.namespace == OLDER
     }
@@ -86,13 +86,13 @@ impl Behavior {
     }
 }
 
-/// A time to live, of sessions and of answers. Clients get back the text that they wrote (`60s` must not become
-/// `1m0s`), which may be shorter than what a session is given.
+/// The TTL of a session or of DNS answers. The text is kept, because clients must get back what they wrote (`60s` must
+/// not become `1m0s`). A session's `span` may be longer than its text says.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ttl {
     /// The time to live, in log time; zero: forever.
     pub span: Duration,
-    /// As it was written.
+    /// The TTL as the client wrote it.
     pub text: String,
 }
 
@@ -104,7 +104,7 @@ pub struct Ttl {
 pub struct Sequencer {
     /// The key that is locked.
     pub key: String,
-    /// How often it had been locked by then.
+    /// The key's `LockIndex` while the session held the lock: the number of acquisitions until then.
     pub lock_index: u64,
     /// The session that held it.
     pub session: Uuid,

@@ -8,7 +8,7 @@ use super::prepared::{PreparedQuery, ServiceQuery, Template};
 use regex_lite::{Regex, RegexBuilder};
 use std::fmt;
 
-/// Maximum size of a compiled expression in bytes. It is compiled anew for each look-up.
+/// Maximum size in bytes of a template's compiled regular expression, which is compiled again for each look-up.
 const REGEXP_MAX: usize = 64 << 10;
 /// Maximum number of groups in an expression: matching takes memory for each group at each position.
 const GROUPS_MAX: usize = 32;
@@ -22,7 +22,7 @@ pub enum TemplateError {
     Format {
         /// The string.
         text: String,
-        /// Which one, such as `.Tags[0]`.
+        /// The string's position in `Service`, such as `.Tags[0]`.
         path: String,
         /// What is wrong with it.
         cause: String,
@@ -31,9 +31,9 @@ pub enum TemplateError {
     Evaluation {
         /// The string.
         text: String,
-        /// Which one, such as `.Tags[0]`.
+        /// The string's position in `Service`, such as `.Tags[0]`.
         path: String,
-        /// Which one is unknown.
+        /// The message that names the unknown variable or function.
         cause: String,
     },
 }
@@ -53,7 +53,7 @@ impl fmt::Display for TemplateError {
 impl std::error::Error for TemplateError {}
 
 impl PreparedQuery {
-    /// The query that `name` asks for: itself, unless it is a template. Whether that fails does not depend on the name.
+    /// A copy of the query, with its template, if any, filled in from `name`. Errors do not depend on `name`.
     pub fn rendered(&self, name: &str) -> Result<Self, TemplateError> {
         let mut query = self.clone();
         if !self.is_template() {
@@ -74,7 +74,7 @@ impl PreparedQuery {
     }
 }
 
-/// The strings that are filled in, each with where it stands.
+/// The strings of a query that are interpolated, each with its path for error messages, such as `.Tags[0]`.
 fn strings(service: &mut ServiceQuery) -> Vec<(String, &mut String)> {
     let ServiceQuery {
         service,

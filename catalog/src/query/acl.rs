@@ -48,7 +48,7 @@ pub enum AclQuery {
     Binding(Uuid),
 }
 
-/// What a policy or role is found by.
+/// Identifies a policy or a role, by ID or by name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum AclBy {
     /// The id of the policy or role.
@@ -57,7 +57,7 @@ pub enum AclBy {
     Name(String),
 }
 
-/// Which tokens are asked for.
+/// The filters of a token listing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct WantedTokens {
     /// Only those with this policy of their own.
@@ -66,7 +66,7 @@ pub struct WantedTokens {
     pub role: Option<Uuid>,
     /// Only those that came from logins by this auth method.
     pub method: Option<String>,
-    /// Only those with the rights of this service.
+    /// Only tokens with this service's identity, or its `builtin/service` templated policy.
     pub service: Option<String>,
     /// Unix time in ms, to leave out what has expired.
     pub now_ms: u64,
@@ -84,7 +84,7 @@ pub struct Linked {
 }
 
 impl Linked {
-    /// A row as it is now in these tables.
+    /// Looks up the current names of the policies and roles that `row` links to.
     pub fn of(acl: &Acl, row: AclRow) -> Self {
         let none = Grants::default();
         let grants = match &row {
@@ -99,7 +99,7 @@ impl Linked {
     }
 }
 
-/// The rows, by name or id.
+/// Runs an ACL query. The rows are sorted by name or ID.
 pub(super) fn run(store: &Store, query: &AclQuery, permissions: &dyn Authorizer) -> (Index, Vec<Linked>) {
     let acl = store.acl();
     let token = |token: &Arc<Token>| AclRow::Token(redacted(token, permissions));

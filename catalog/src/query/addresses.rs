@@ -7,17 +7,17 @@ use crate::store::Store;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// The length of a label in DNS.
+/// Maximum length of a DNS label, in bytes. A name of this length is short enough wherever its dots are.
 const PLAIN_NAME_MAX: usize = 63;
 
-/// The nodes, and the instances with their nodes, that have this address of their own: what a reverse look-up names.
+/// The nodes and the instances that are registered with this address, for a reverse DNS look-up.
 #[must_use]
 pub fn at_address(store: &Store, address: IpAddr) -> (Vec<Arc<Node>>, Vec<Arc<Service>>) {
     (store.nodes.at_address(address).cloned().collect(), store.services.at_address(address).cloned().collect())
 }
 
-/// As [`at_address`], with only the first readable rows. Thousands may share an address, and DNS takes the first whose name it
-/// can use.
+/// As [`at_address`], but only the readable rows up to the first with a valid DNS name. Thousands of rows may share an
+/// address, and DNS uses only the first valid name.
 pub fn first_at_address(
     store: &Store,
     address: IpAddr,

@@ -8,7 +8,8 @@ use crate::model::{Check, Service, Status, folded};
 use crate::store::Store;
 use std::sync::Arc;
 
-/// Unlike an [`Instance`], it costs no allocation, and no look-up while all checks on its node pass.
+/// An instance and its health, borrowed from the store. It is cheaper than an [`Instance`]: it allocates nothing, and
+/// needs no look-up while all checks on its node pass.
 #[derive(Clone, Copy, Debug)]
 pub struct Candidate<'a> {
     service: &'a Arc<Service>,
@@ -68,7 +69,7 @@ pub fn candidates<'a, F: Fn(&Service) -> bool>(
     let rows = own.into_iter().flatten().chain(endpoints.into_iter().flatten()).filter(move |row| is_selected(row));
     let shows_all = shows_all_instances(permissions);
 
-    // The failing checks have the same order, so only the next node with one is looked up.
+    // Instances and failing checks are both sorted by node, so only the next node with a failing check is tracked.
     let mut next_failing = store.checks.next_failing_node("");
     rows.filter(move |service| shows_all || may_read_instance(permissions, service)).map(move |service| {
         let passing = Candidate { service, checks: [&[]; 2], is_retained: false };
@@ -82,7 +83,7 @@ pub fn candidates<'a, F: Fn(&Service) -> bool>(
         }
 
         let candidate = Candidate { checks: checks_of(store, service), ..passing };
-        // A partial store has the marker among its checks.
+        // A partial store has no retention table: it stores the marker of a retained instance as a check.
         let has_marker =
             || store.marker(service).is_some() || candidate.checks[1].iter().any(|check| check.is_marker());
         Candidate { is_retained: candidate.status() != Status::Passing && has_marker(), ..candidate }

@@ -1,4 +1,4 @@
-//! Reads of coordinates, and what is nearest.
+//! Reads of coordinates, and sorting by network distance.
 
 use super::Rows;
 use crate::acl::Authorizer;

@@ -17,7 +17,7 @@ pub enum ServiceConsumer {
     ProbableService(ServiceName),
 }
 
-/// By the folded name of the service that they look up.
+/// The consumers of each service, by its folded name.
 pub(super) type Consumers = BTreeMap<Arc<str>, BTreeSet<ServiceConsumer>>;
 
 /// The consumers that the caller may read.
@@ -59,7 +59,7 @@ pub(super) fn attribute<'a>(
     consumers
 }
 
-/// The consumer of a reported look-up. An agent can name only the services that its node still has.
+/// The consumer of a reported look-up. A service that the report names counts only while it is on the reporting node.
 pub(super) fn consumer(store: &Store, node: &str, by: &str, service: &str) -> Option<ServiceConsumer> {
     let on_node = |name: &str| store.services.of_node(node).find(|row| folded(&row.name) == name);
     let identified = match Attribution::decode(by) {

@@ -54,7 +54,7 @@ pub(super) fn all(store: &Store, scan: Scan<'_>, permissions: &dyn Authorizer) -
     let selects_instances = matches!(scan.filter, RowFilter::Instances(_) | RowFilter::Health(_));
     let mut keeps = scan.instance_filter(store);
     let mut nodes = Vec::new();
-    // Both tables have the same order, so no node needs a look-up.
+    // Nodes and instances are both sorted by node name, so one pass pairs them without look-ups.
     let mut instances = scan.ranges.iter().flat_map(|range| store.services.on_nodes(*range)).peekable();
     for node in scan.nodes(store).filter(|node| shows_all || permissions.node_read(&node.name)) {
         let key = &*folded(&node.name);

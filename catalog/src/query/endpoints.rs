@@ -51,7 +51,7 @@ impl EndpointQuery {
         }
 
         let wanted = Wanted { native: false, tags: &self.tags, meta: &self.meta, scan };
-        // All rows but gateways serve this service, so their settings need not be parsed for its name.
+        // Every row except a gateway serves `self.service`, so no proxy's JSON is parsed to find its virtual address.
         let address = store.virtual_address(&self.service);
         let address_of = |kind| match kind {
             ServiceKind::Typical | ServiceKind::ConnectProxy => address,
@@ -67,13 +67,13 @@ impl EndpointQuery {
     }
 }
 
-/// One of these is touched whenever the endpoints of a service change.
+/// The watches of an endpoint query: every change of a service's endpoints triggers at least one of them.
 pub(crate) fn watches(service: &str) -> Vec<Watch> {
     let name: Arc<str> = folded(service).into();
     vec![Watch::Service(Arc::clone(&name)), Watch::Endpoints(name), Watch::Gateways]
 }
 
-/// Adds the address when a row is read, so that agents find their rows as they wrote them.
+/// Adds the virtual address to a row that is read. It is not stored, so agents find their rows as they wrote them.
 pub(super) fn service_with_virtual_address(store: &Store, service: Arc<Service>) -> Arc<Service> {
     with_address(service.mesh_name().and_then(|name| store.virtual_address(&name)), service)
 }
@@ -129,7 +129,7 @@ impl Store {
         rows
     }
 
-    /// An ingress gateway's wildcard stands for the services in the mesh, a terminating one's for the ordinary ones.
+    /// Whether a gateway's `*` covers a service: any mesh service for ingress, any ordinary service for terminating.
     fn matches_wildcard(&self, gateway: Kind, name: &str) -> bool {
         let is_ordinary = |service: &Arc<Service>| service.kind == ServiceKind::Typical && !service.connect.native;
         match gateway {
@@ -138,7 +138,7 @@ impl Store {
         }
     }
 
-    /// The names that the wildcard of a gateway stands for, as they are spelled.
+    /// The names of the services that the `*` of this kind of gateway covers, in their registered spelling.
     fn wildcard_names(&self, gateway: Kind) -> Vec<String> {
         let spelled = |service: &Arc<Service>| {
             crate::mesh::Proxy::destination_of(service).unwrap_or_else(|| service.name.to_string())

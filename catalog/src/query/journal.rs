@@ -28,7 +28,7 @@ pub(super) fn entries(
         let deduplicated = readable.filter(move |entry| match &entry.event {
             // Unless the query is narrowed, list each key once: a busy key would hide everything else.
             Event::Key { key, .. } => every_write || keys.insert(Arc::clone(key)),
-            // Most checks are critical until they have run. That is listed only while no result has followed.
+            // Most checks are critical until their first run. List that initial status only if no result has followed.
             Event::CheckResult { node, id, from, output, .. } => {
                 checks.insert((node, id)) || from.is_some() || !output.is_empty()
             }

@@ -58,7 +58,7 @@ pub enum MeshQuery {
     },
 }
 
-/// What a [`MeshQuery`] found, unless that is instances.
+/// The result of a [`MeshQuery`] that does not return instances.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MeshRows {
     /// Config entries, by kind and name.
@@ -83,12 +83,12 @@ pub enum MeshRows {
     VirtualAddresses(BTreeMap<String, Ipv4Addr>),
 }
 
-/// A name may follow a namespace and a partition, which are ignored: there are only the default ones.
+/// Strips the `namespace/` or `partition/namespace/` prefix from a name. Only the default ones exist.
 pub fn bare_name(name: &str) -> &str {
     name.splitn(3, '/').last().unwrap_or(name)
 }
 
-/// The text whose [`bare_name`] is this service's name.
+/// The inverse of [`bare_name`]: prefixes `default/default/` to a service name that contains a slash.
 pub fn qualified_name(service: &str) -> String {
     if service.contains('/') { format!("default/default/{service}") } else { service.to_owned() }
 }
@@ -261,7 +261,7 @@ fn roots(store: &Store) -> (Index, MeshRows) {
 fn merged(mut rows: Rows, entries: &ConfigEntries, budget: &mut Budget) -> Result<Rows, Overrun> {
     let mut merge = |service: &mut Arc<Service>| {
         let Some(mut proxy) = Proxy::of(service) else { return Ok(()) };
-        // All defaults are copied, even those that no upstream inherits. Copying costs less than encoding.
+        // Charge for copying all defaults, even those that no upstream inherits, at an eighth of the cost of encoding.
         budget.charge(|| entries.defaults_weight(proxy.subject(&service.name)) / 8)?;
         let defaults = entries.central_defaults(proxy.subject(&service.name), proxy.upstream_services());
         proxy.try_merge(&defaults).or(Err(Overrun))?;

@@ -9,7 +9,7 @@ use crate::model::{Index, Node, Service, folded};
 use crate::store::{NodeRange, Store};
 use std::collections::BTreeSet;
 
-/// A service and the other ends of its connections, by their folded names.
+/// The folded names of a service (`subject`) and of the services that are connected with it.
 pub(super) struct Neighbours<'a> {
     subject: &'a str,
     names: BTreeSet<String>,
@@ -29,7 +29,7 @@ impl<'a> Neighbours<'a> {
             }
         }
         for (served, row) in store.services.all_in_mesh() {
-            // Decoding takes far longer than a search in the text, which is reliable for ASCII without escapes.
+            // Search the proxy's JSON text before the much slower decoding. This is reliable for ASCII without escapes.
             let may_name_subject =
                 || !row.proxy.is_ascii() || folded(&row.proxy).contains(subject) || row.proxy.contains('\\');
             if (**served == *subject || (!neighbours.names.contains(&**served) && may_name_subject()))
@@ -48,13 +48,13 @@ impl<'a> Neighbours<'a> {
         }
     }
 
-    /// As [`dump::all`], with only their instances and proxies.
+    /// As [`dump::all`], with only the instances and proxies of these services.
     pub(super) fn dump(&self, store: &Store, permissions: &dyn Authorizer) -> (Index, Vec<NodeDump>) {
         let rows = self.names.iter().flat_map(|name| store.services.of_name(name).chain(store.services.in_mesh(name)));
         let keys = BTreeSet::from_iter(rows.map(|row| (folded(&row.node), row.id.as_str())));
         let keeps = |_: &Node, row: &Service| keys.contains(&(folded(&row.node), row.id.as_str()));
         let nodes = BTreeSet::from_iter(keys.iter().map(|(node, _)| &**node));
-        // Other readers are told whether any row of the catalog is hidden.
+        // A restricted reader is told whether ACLs hide any row of the catalog, which needs a scan of all nodes.
         let ranges = if shows_all_instances(permissions) {
             nodes.into_iter().map(NodeRange::only).collect()
         } else {

@@ -8,14 +8,14 @@ use std::time::Duration;
 
 /// Replaces a weight of 0, so that such an instance nearly always comes last.
 const MIN_WEIGHT: f64 = 1e-9;
-/// How much more than an even share of the clients a zone may have to serve alone, in percent.
+/// How far, in percent, the load on a zone's instances may exceed the average if they serve its clients alone.
 const OVERLOAD_PERCENT: u64 = 20;
 
 /// An instance that can be ordered.
 pub trait Ranked: Sized {
     fn row(&self) -> &Service;
 
-    /// How much of the load it takes.
+    /// The instance's load-balancing weight at its current health.
     fn weight(&self) -> u16;
 
     /// A weighted shuffle: an instance comes first with a probability proportional to its weight. `random(n)` returns a
@@ -67,8 +67,8 @@ pub trait Ranked: Sized {
     }
 }
 
-/// The node itself is nearest, even if its estimated distance to another node is smaller than to itself: heights count twice
-/// there. `from` is folded.
+/// The sort key for the distance from the folded node name `from`. Instances on that node come first, since its
+/// estimated distance to itself counts its height twice and may exceed that to another node.
 fn distance(store: &Store, from: &str, instance: &Service) -> (bool, Duration) {
     (folded(&instance.node) != from, coordinates::round_trip(store, from, &instance.node))
 }

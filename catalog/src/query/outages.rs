@@ -11,7 +11,7 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// One trouble for each service whose instances are all critical. `listed`: the troubles of services so far.
+/// One trouble for each service whose instances are all critical. `listed` holds the service troubles found so far.
 pub(super) fn of_critical_services(store: &Store, listed: &[Trouble], permissions: &dyn Authorizer) -> Vec<Trouble> {
     let explained: BTreeSet<_> = listed
         .iter()
@@ -52,8 +52,8 @@ fn deciding_check<'a>(store: &'a Store, proxied: &ProxiedInstance<'a>) -> Option
     critical.min_by_key(|check| (!check.is_serf_health(), !check.is_planned_maintenance()))
 }
 
-/// A service without instances is critical if it has a minimum, or if it was down for its callers when the last instance
-/// went. That callers look it up only suggests that it is needed.
+/// One trouble for each service that has lost all instances but has a minimum or is still looked up. It is critical if
+/// the service has a minimum or was already down for its callers; look-ups alone give a warning.
 pub(super) fn of_empty_services(
     store: &Store,
     misses: &BTreeMap<Arc<str>, Misses>,

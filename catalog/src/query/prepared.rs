@@ -24,7 +24,7 @@ pub struct Execution {
     pub agent: String,
     /// The address of the client (`_ip`).
     pub source: Option<IpAddr>,
-    /// The service's proxies and native instances, whatever the query says.
+    /// Whether to return the service's mesh endpoints (proxies and native instances), even if the query does not.
     pub connect: bool,
     /// Maximum number of instances; 0 is no limit.
     pub limit: usize,
@@ -44,7 +44,7 @@ pub struct Executed {
     pub dns_ttl: Ttl,
 }
 
-/// A query's index is that of its last change; a missing one has the index of the table.
+/// One prepared query, with its modify index. If it does not exist, the index is that of the table.
 pub(super) fn one(store: &Store, id: Uuid, permissions: &dyn Authorizer) -> (Index, Vec<Arc<PreparedQuery>>) {
     match store.prepared.get(id) {
         Some(query) => (query.modify_index, readable(std::iter::once(query), permissions)),
@@ -120,7 +120,7 @@ fn matching<'a>(
 ) -> impl Iterator<Item = Candidate<'a>> {
     let origin = (wanted.connect || execution.connect).then_some(Origin::Mesh);
     let shows_all = shows_all_instances(permissions);
-    // Only an instance that the query selects counts as hidden.
+    // Authorize after selecting, so that only instances which match the query count as filtered by ACLs.
     candidates(store, &wanted.service, origin, &AllowAll, move |service| wanted.selects(store, service))
         .filter(move |instance| shows_all || may_read_instance(permissions, instance.service()))
 }
@@ -132,7 +132,7 @@ pub fn failover(store: &Store, execution: &Execution, permissions: &dyn Authoriz
     if finds_healthy(store, execution, permissions) { None } else { Some(query) }
 }
 
-/// Whether a query finds an instance that it would also find without retention.
+/// Whether the query finds a healthy instance. Failing instances that are retained for a minimum do not count.
 pub fn finds_healthy(store: &Store, execution: &Execution, permissions: &dyn Authorizer) -> bool {
     resolve(store, &execution.name).is_some_and(|PreparedQuery { service: wanted, .. }| {
         matching(store, &wanted, execution, permissions).any(|instance| is_healthy(&instance, &wanted))

@@ -9,19 +9,19 @@ use crate::store::{NodeRange, Store};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// The look-up of a node costs as much as a comparison of this many tags.
+/// Ratio of the cost of a node look-up to that of a tag comparison. It decides when a search by tag is too slow.
 const TAGS_PER_LOOKUP: usize = 64;
 
-/// Judges an instance with its node and its checks.
+/// A predicate on an instance, given with its node and its checks.
 type HealthFilter<'a> = &'a dyn Fn(&Node, &Service, &[Arc<Check>]) -> bool;
 
-/// Tells the rows that a reader may want. It is asked after the authorizer, so it changes no report of hidden rows.
+/// Selects the rows that a reader may want. It runs after the authorizer, so it does not affect "filtered by ACLs".
 #[derive(Clone, Copy)]
 pub enum RowFilter<'a> {
     All,
     Nodes(&'a dyn Fn(&Node) -> bool),
     Checks(&'a dyn Fn(&Check) -> bool),
-    /// Instances do not have their virtual addresses yet.
+    /// A predicate on instances. It sees them before their virtual addresses are added.
     Instances(&'a dyn Fn(&Node, &Service) -> bool),
     Health(HealthFilter<'a>),
     /// In a summary, the instances and proxies of its subject and of the services that are connected with that. The
@@ -29,13 +29,13 @@ pub enum RowFilter<'a> {
     Neighbours,
 }
 
-/// The rows that a query must return. It may return more.
+/// Restricts a query to node ranges and a filter. The query must return all matching rows, and may return more.
 #[derive(Clone, Copy)]
 pub(super) struct Scan<'a> {
-    /// In order, and without overlaps.
+    /// The node ranges to visit, in order and without overlaps.
     pub(super) ranges: &'a [NodeRange<'a>],
     pub(super) filter: RowFilter<'a>,
-    /// The filter sees checks as this reader does, or it could guess their secrets.
+    /// The reader's permissions. Checks are redacted before the filter sees them, or a filter could probe secrets.
     pub(super) permissions: &'a dyn Authorizer,
 }
 
@@ -63,7 +63,7 @@ impl<'a> Scan<'a> {
         keeps(redacted_check(check, self.permissions).as_deref().unwrap_or(check))
     }
 
-    /// The test for instances, which reuses one list of checks.
+    /// The filter as a predicate on instances. It reuses one buffer for their checks.
     pub(super) fn instance_filter(self, store: &'a Store) -> impl FnMut(&(&Arc<Node>, &Arc<Service>)) -> bool {
         let mut checks = Vec::new();
         move |&(node, service)| match self.filter {
@@ -72,7 +72,7 @@ impl<'a> Scan<'a> {
                 checks.clear();
                 checks.extend(checks_of(store, service).into_iter().flatten().cloned());
                 redact_checks(&mut checks, self.permissions);
-                // Which checks a retained instance shows depends on the query.
+                // Always keep a retained instance: which of its checks the response shows depends on the query.
                 let is_failing = checks.iter().any(|check| check.status != Status::Passing);
                 keeps(node, service, &checks) || (is_failing && store.marker(service).is_some())
             }
@@ -97,8 +97,8 @@ pub enum NodeKey<'a> {
 }
 
 impl NodeKey<'_> {
-    /// The folded names of these nodes. The list may have duplicates, and other nodes. `None` if it would be longer than
-    /// `limit`, or if the store has no such index.
+    /// The folded names of the nodes that match this key, possibly with duplicates and other nodes. `None` if there are
+    /// more than `limit`, or if the store has no index for this key.
     pub fn find(self, store: &Store, limit: usize) -> Option<Vec<Arc<str>>> {
         let names: &mut dyn Iterator<Item = _> = match self {
             Self::Name(name) => &mut store.node(name).into_iter().map(|node| node.name.folded()),
@@ -154,7 +154,7 @@ impl Query {
         let (index, mut rows) = self.answer(store, Scan { ranges, filter, permissions: authorizer }, authorizer);
         rows.redact(authorizer);
 
-        // Clients such as libkv use the index of a key's read for a compare-and-set.
+        // An existing key keeps its own index after a restore: clients such as libkv use it for compare-and-set.
         let is_key = matches!(rows, Rows::KvEntry(Some(_)));
         let never_blocks = matches!(self, Self::Execute(_) | Self::Txn { .. });
         let lowest = if is_key || never_blocks { Index(0) } else { store.restore_index() };

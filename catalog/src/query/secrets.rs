@@ -16,7 +16,7 @@ const ARGUMENTS: &str = "ScriptArgs";
 const METHOD_SECRETS: [&str; 2] = ["ServiceAccountJWT", "OIDCClientSecret"];
 
 impl CheckDefinition {
-    /// Whether it has anything that only writers of its check may see.
+    /// Whether the definition contains secrets, which only callers that may write the check may see.
     pub fn has_secrets(&self) -> bool {
         let is_secret = |(name, values): (&String, &Vec<String>)| {
             name != EXTRA_HEADER || values.first().is_some_and(|extra| extra.contains(ARGUMENTS))
@@ -24,7 +24,7 @@ impl CheckDefinition {
         !self.body.is_empty() || self.http.contains('@') || self.tcp.contains('@') || self.header.iter().any(is_secret)
     }
 
-    /// Turns it into what other readers see.
+    /// Replaces the secrets by placeholders: URL credentials, the body, header values and script arguments.
     pub fn hide_secrets(&mut self) {
         hide_user(&mut self.http);
         hide_user(&mut self.tcp);
@@ -46,7 +46,7 @@ impl CheckDefinition {
     }
 }
 
-/// Hides a URL's user too, which may be a token. A password may hold any delimiter, so the last `@` ends it.
+/// Hides a URL's password and user, which may be a token. They end at the last `@`, since a password may contain one.
 fn hide_user(url: &mut String) {
     let Some(end) = url.rfind('@') else { return };
     let start = url[..end].find("://").map_or(0, |scheme| scheme + "://".len());
@@ -93,7 +93,7 @@ pub(super) fn redacted_method(method: &Arc<AuthMethod>, permissions: &dyn Author
     Arc::new(AuthMethod { config: Value::Object(config).to_string(), ..AuthMethod::clone(method) })
 }
 
-/// Replication to other datacenters needs the key, and its token has `acl:write`.
+/// Hides an `inline-certificate`'s key unless the reader has `mesh:write` or, as replication does, `acl:write`.
 fn redact_private_key(row: &mut ConfigRow, permissions: &dyn Authorizer) {
     if let ConfigEntry::InlineCertificate(certificate) = &*row.entry
         && !permissions.allows(Access::Write, Resource::Mesh, "")
@@ -133,7 +133,7 @@ impl Rows {
             }
             Self::Mesh(MeshRows::Entries(rows)) => rows.iter_mut().for_each(|row| redact_private_key(row, permissions)),
             Self::Txn(Ok(rows)) => rows.iter_mut().for_each(|row| row.redact(permissions)),
-            // `execute` has done it.
+            // `execute` has already redacted its checks.
             Self::Executed(_) => {}
             // A trouble shows no definition, and the others have no secrets.
             Self::Troubles(_)

@@ -1,4 +1,4 @@
-//! What a read will cost, known before it runs.
+//! Estimates of the cost of a read, computed before it runs.
 
 use super::prepared::execution_index;
 use super::{AclQuery, MeshQuery, Query, bare_name, may_read_instance, resolve, service_index};
@@ -12,17 +12,17 @@ use std::sync::Arc;
 
 /// Rough size in bytes of an encoded node, instance, check or other row.
 const ROW: usize = 512;
-/// The work of looking at a row that is probably left out, in bytes of a result that take as long.
+/// The cost of visiting a row that is probably left out, as the number of result bytes that take equally long.
 const SKIPPED_ROW: usize = 16;
 /// Maximum number of keys that are counted. A prefix with more is estimated as the whole table.
 const COUNTED_KEYS_MAX: usize = 16_384;
-/// Maximum cost of a chain that is measured. A larger one is estimated as [`READ_MAX`].
+/// Cost at which the estimate of a discovery chain stops compiling it, and assumes [`READ_MAX`] instead.
 const MEASURED_CHAIN_MAX: usize = 256 << 10;
-/// So many instances take about 0.1 ms to visit.
+/// Number of instances from which a DNS answer counts as large. Visiting this many takes about 0.1 ms.
 const MANY_INSTANCES: usize = 4096;
-/// A failing instance takes this many times as long, since its checks are looked up.
+/// How many times longer a failing instance takes to visit than a passing one, since its checks are looked up.
 const FAILING_FACTOR: usize = 10;
-/// Each of these costs a look-up in the token's rules.
+/// Number of unreadable rows above which a DNS answer counts as large. Each costs a look-up in the token's rules.
 const MANY_HIDDEN_ROWS: usize = 256;
 
 impl Query {
@@ -104,7 +104,7 @@ impl Scope {
         }
     }
 
-    /// An index that rises whenever the instances of this scope change in a whole store, if that is cheap to know.
+    /// An index that rises whenever this scope's instances change in a full store; `None` if it is costly to compute.
     pub fn instances_index(&self, store: &Store) -> Option<Index> {
         let index = match self {
             Self::Service(name) => service_index(store, name),
@@ -114,7 +114,7 @@ impl Scope {
         Some(index.max(store.restore_index()))
     }
 
-    /// As [`Query::estimate_size`], for the part that a reader gets.
+    /// As [`Query::estimate_size`], for the partial store of this scope.
     pub fn estimate_size(&self, store: &Store) -> usize {
         match self {
             Self::Service(name) => service(store, name),
@@ -173,7 +173,7 @@ fn chain(entries: &ConfigEntries, request: &ChainRequest) -> usize {
     if budget.is_overrun() { READ_MAX } else { budget.spent() + entries.defaults_weight(&request.service) }
 }
 
-/// Each instance comes with its node, and with as many checks as instances have on average.
+/// Estimated bytes of a service's instances, each with its node and the average number of checks.
 fn service(store: &Store, name: &str) -> usize {
     let rows = 2 + (store.checks.len() / store.services.len().max(1)).max(1);
     instance_count(store, name) * rows * ROW
@@ -183,7 +183,7 @@ fn instance_count(store: &Store, name: &str) -> usize {
     store.services.name(&folded(name)).map_or(0, |row| row.instances as usize)
 }
 
-/// Gateways are few, and are not counted.
+/// Estimated bytes of a service's mesh endpoints. Gateways are few, and are not counted.
 fn endpoints(store: &Store, name: &str) -> usize {
     store.services.in_mesh(&folded(name)).count() * 6 * ROW
 }
@@ -196,7 +196,7 @@ fn node(store: &Store, name: &str) -> usize {
     (store.services_of(name).count() + store.checks_of(name).count()) * ROW
 }
 
-/// Values are encoded in base64.
+/// Estimated bytes of a KV entry in a response, where its value is in base64.
 fn entry(row: &KvRow) -> usize {
     row.packed().len() / 3 * 4 + ROW / 4
 }

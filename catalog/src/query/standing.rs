@@ -21,13 +21,13 @@ pub struct Standing {
 }
 
 impl Standing {
-    /// Since when it has its status, in ms since 1970; `None`: that is not known.
+    /// When the instance got its current status, in ms since 1970; `None` if unknown.
     pub fn since_ms(&self) -> Option<u64> {
         self.history.last().map(|last| last.unix_ms)
     }
 }
 
-/// Instances by service, node and id.
+/// The health of instances, sorted by service, node and ID.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Standings {
     /// The instances.
@@ -47,8 +47,8 @@ pub(super) fn index(store: &Store) -> Index {
         .max(store.retention.index)
 }
 
-/// All instances. With `after`, only those of the services that have changed since, if such a result can express all
-/// changes.
+/// The health of all instances. With `after`, only the services that have changed since that index are returned, unless
+/// an incremental result cannot express the changes.
 pub(super) fn all<'a>(
     store: &'a Store,
     only_passing: bool,
@@ -100,7 +100,7 @@ fn standing(store: &Store, instance: Instance) -> Standing {
     let check = check.cloned();
 
     let mut history = check.as_deref().map(|check| history(check).to_vec()).unwrap_or_default();
-    // A check of the node may be older than the instance.
+    // A node check may be older than the instance, so cut its history off at the instance's registration.
     if let Some(check) = check.as_deref().filter(|check| check.service_id.is_empty()) {
         let created = instance.service.create_index;
         if let Some(created_ms) = store.journal.service_time_ms(created) {
@@ -114,7 +114,7 @@ fn standing(store: &Store, instance: Instance) -> Standing {
     Standing { instance, check, history }
 }
 
-/// Since when a check has its status, in ms since 1970; `None`: that is not known.
+/// When a check got its current status, in ms since 1970; `None` if unknown.
 pub(super) fn since_ms(store: &Store, check: &Check) -> Option<u64> {
     store.status_since_ms(&check.node, &check.id)
 }

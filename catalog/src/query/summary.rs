@@ -22,7 +22,7 @@ pub struct SummaryQuery {
 /// All nodes, the links of all gateways, and the settings of one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Summary {
-    /// By name. A scan may have left some out.
+    /// The nodes, sorted by name. A filtered scan may omit some.
     pub nodes: Vec<NodeDump>,
     /// The services of each gateway.
     pub links: Vec<GatewayService>,
@@ -30,9 +30,9 @@ pub struct Summary {
     pub protocol: String,
     /// The intentions with the query's subject as their source or destination.
     intentions: Vec<Intention>,
-    /// Empty without a subject.
+    /// The consumers of each service; empty if the query has no subject.
     consumers: Consumers,
-    /// As in the query.
+    /// Whether connections that no intention matches are allowed.
     pub allows_by_default: bool,
 }
 
@@ -77,7 +77,7 @@ impl SummaryQuery {
 }
 
 impl Summary {
-    /// What looks a service up.
+    /// The services and nodes that look up `service`.
     pub fn consumers(&self, service: &str) -> impl Iterator<Item = &ServiceConsumer> + use<'_> {
         self.consumers.get(&*folded(service)).into_iter().flatten()
     }

@@ -15,14 +15,14 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A cause, and what it affects.
+/// A current problem in the cluster: its cause, and what it affects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trouble {
-    /// Where it is.
+    /// The check, server, agent or service that has the problem.
     pub cause: Cause,
-    /// How bad it is.
+    /// The severity: warning or critical.
     pub status: Status,
-    /// Since when, in ms since 1970; `None`: that is not known.
+    /// When the problem began, in ms since 1970; `None` if unknown.
     pub since_ms: Option<u64>,
     /// For a problem of a node, the services on it. The troubles of one node share them.
     pub touches: Arc<BTreeSet<ServiceName>>,
@@ -41,13 +41,13 @@ impl Trouble {
 pub enum Cause {
     /// A check of a node. If it is [`SERF_HEALTH`](crate::model::SERF_HEALTH), the node's other checks are not listed.
     Node(Arc<Check>),
-    /// Checks of one name in one service and its proxies.
+    /// Failing checks that have the same name, among the instances and proxies of one service.
     Service {
         /// The service.
         service: ServiceName,
-        /// The worst of them.
+        /// The failing check with the worst status.
         check: Arc<Check>,
-        /// The instances that fail it.
+        /// The instances on which a check of this name fails.
         failing: Vec<(Arc<Node>, Arc<Service>)>,
         /// How many instances the service has.
         of: usize,
@@ -60,15 +60,15 @@ pub enum Cause {
     BelowMinimum {
         /// The service.
         service: ServiceName,
-        /// Whether the numbers are those of its proxies.
+        /// Whether the counts refer to the service's proxies rather than to its instances.
         of_proxies: bool,
         /// The failing instances that discovery includes.
         retained: Vec<(Arc<Node>, Arc<Service>)>,
-        /// How many pass.
+        /// The number of passing instances.
         passing: usize,
-        /// How many should.
+        /// The number of instances that should pass.
         minimum: usize,
-        /// How many the minimum counts.
+        /// The number of instances to which the minimum applies.
         of: usize,
     },
     /// A service has no usable instance, and some are in maintenance.
@@ -130,8 +130,8 @@ impl Cause {
     }
 }
 
-/// Decides as the reader's authorizer does, without counting a row as left out. Only hidden troubles count, so that a
-/// response that is not marked as filtered is complete.
+/// Wraps the reader's authorizer, so that a denied row does not mark the response as filtered by ACLs. That mark is
+/// reserved for responses that omit a whole trouble.
 pub(super) struct Uncounted<'a>(pub(super) &'a dyn Authorizer);
 
 impl Authorizer for Uncounted<'_> {
@@ -169,7 +169,7 @@ pub(super) fn all(store: &Store, permissions: &dyn Authorizer) -> (Index, Vec<Tr
     for mut trouble in of_services {
         let name = folded(trouble.cause.name());
         let is_down = down.contains(&*name);
-        // The instances of a crash loop are younger than its outage.
+        // In a crash loop, instances register again, so the outage may be older than their checks.
         let outage_ms = if is_down { misses.get(&*name).and_then(Misses::down_since_ms) } else { None };
         trouble.since_ms =
             trouble.since_ms.into_iter().chain(outage_ms.map(|ms| store.clock().saturating_add(ms))).min();
@@ -189,7 +189,7 @@ pub(super) fn all(store: &Store, permissions: &dyn Authorizer) -> (Index, Vec<Tr
     (index, troubles.into_iter().map(|(_, trouble)| trouble).collect())
 }
 
-/// A caller that has never found a healthy instance is known only by its misses.
+/// Fills in `asked_by`. Failed look-ups count too, since some callers have never found a healthy instance.
 fn add_consumers(
     store: &Store,
     misses: &BTreeMap<Arc<str>, Misses>,
@@ -227,7 +227,7 @@ fn of_node(store: &Store, checks: &[&Arc<Check>], permissions: &dyn Authorizer) 
     let is_of_group = store.node(node).is_some_and(|node| node.is_of_group());
 
     let trouble = |check: &&Arc<Check>| {
-        // What the loss does to a service is a trouble of that service.
+        // Machines of a group are expected to fail, so only warn. An affected service gets a trouble of its own.
         let status = if check.is_serf_health() && is_of_group { Status::Warning } else { check.status };
         let cause = Cause::Node(Arc::clone(check));
         Trouble { touches: Arc::clone(&touches), ..Trouble::new(cause, status, since_ms(store, check)) }
@@ -256,13 +256,13 @@ fn of_checks(store: &Store, checks: &[&Arc<Check>], permissions: &dyn Authorizer
 fn of_service(store: &Store, failures: &[(&Arc<Check>, &Arc<Service>)], of: usize) -> Option<Trouble> {
     let (worst, instance) = failures.iter().max_by_key(|(check, _)| (check.status, Reverse(since_ms(store, check))))?;
     let failing = with_nodes(store, failures.iter().map(|(_, instance)| *instance));
-    // A proxy that has outlived its instance is not counted otherwise.
+    // `of` omits proxies whose instance is gone, but `failing` may include them.
     let of = of.max(failing.len());
     let cause = Cause::Service { service: instance.owner(), check: Arc::clone(worst), failing, of };
     Some(Trouble::new(cause, worst.status, since_ms(store, worst)))
 }
 
-/// Lists each instance once, since it may have several checks of one name, or be in maintenance together with its node.
+/// Pairs instances with their nodes, without duplicates: several checks of one trouble may affect the same instance.
 fn with_nodes<'a>(store: &Store, instances: impl Iterator<Item = &'a Arc<Service>>) -> Vec<(Arc<Node>, Arc<Service>)> {
     let distinct = BTreeMap::from_iter(instances.map(|row| ((folded(&row.node), folded(&row.id)), row)));
     distinct.into_values().filter_map(|row| Some((Arc::clone(store.node(&row.node)?), Arc::clone(row)))).collect()
@@ -338,9 +338,9 @@ fn of_minimums<'a>(store: &'a Store, permissions: &'a dyn Authorizer) -> impl It
     })
 }
 
-/// Retention can make up only for the instances that exist, so the absent ones are added.
+/// How many passing instances a pool lacks for its minimum, including instances that are not registered at all.
 fn shortfall_of(store: &Store, key: &PoolKey) -> usize {
-    // A secondary datacenter has the count of its primary, which may be larger.
+    // Ignore absent instances in a secondary: its minimum is copied from the primary, which may have more.
     let counts_absent = !key.of_proxies && store.replication().is_none();
     let registered = if counts_absent { store.services.name(&key.service) } else { None };
     let count = store.retention.settings_of(key).minimum_count();
@@ -348,7 +348,7 @@ fn shortfall_of(store: &Store, key: &PoolKey) -> usize {
 }
 
 fn of_primaries(store: &Store, permissions: &dyn Authorizer) -> Vec<Trouble> {
-    // By address too, since one server may have several checks or registrations.
+    // Group by service and address, since one database server may have several checks or registrations.
     let mut services: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
     for check in store.checks.of_primaries() {
         if let Some((node, instance)) = store.node(&check.node).zip(store.service(&check.node, &check.service_id))
@@ -373,7 +373,7 @@ fn of_primaries(store: &Store, permissions: &dyn Authorizer) -> Vec<Trouble> {
     troubles
 }
 
-/// The conditions of agents. Those of a lost node are outdated, unless they explain why it is lost.
+/// The problems that agents have reported. Those of a failed node are outdated, unless they explain the failure.
 fn of_agents(store: &Store, failed_nodes: &BTreeSet<Arc<str>>, permissions: &dyn Authorizer) -> Vec<Trouble> {
     let full = store.nodes_at_dependency_limit().into_iter().filter_map(|node| store.node(node));
     let trouble = |name: &NodeName| {
@@ -386,7 +386,7 @@ fn of_agents(store: &Store, failed_nodes: &BTreeSet<Arc<str>>, permissions: &dyn
 
     for (key, reported) in &store.conditions.rows {
         let Some(node) = store.node(key).filter(|node| permissions.node_read(&node.name)) else { continue };
-        // Details name files, addresses and services.
+        // The details need `agent:read`, because they name files, addresses and services.
         let detailed = permissions.allows(Access::Read, Resource::Agent, &node.name);
         for (condition, since_ms) in reported.iter() {
             let is_cause = matches!(condition.kind(), Some(ConditionKind::Unreachable | ConditionKind::AddressLost));

@@ -7,7 +7,7 @@ use crate::store::{Store, Watch, each};
 use crate::txn::{TxnFault, TxnLook, TxnResult, TxnRow};
 use std::sync::Arc;
 
-/// The index is the highest among the rows that are read.
+/// Runs a read-only transaction. The returned index is the highest among the rows that it reads.
 pub(super) fn run(store: &Store, looks: &[TxnLook], permissions: &dyn Authorizer) -> (Index, TxnResult) {
     let index = looks.iter().map(|look| index(store, &target(look))).max().unwrap_or_default();
     let readable = |rows: Vec<TxnRow>| rows.into_iter().filter(|row| row.is_seen(permissions)).collect();

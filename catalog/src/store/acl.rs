@@ -25,7 +25,7 @@ pub struct Acl {
     expiries: OrdMap<(u64, Uuid), ()>,
     pub(super) methods: OrdMap<Arc<str>, Arc<AuthMethod>>,
     pub(super) bindings: OrdMap<Uuid, Arc<BindingRule>>,
-    /// Machines refer to tokens, so whatever replaces the tokens must replace them too.
+    /// Invitations and machines. They refer to tokens, so they are kept here, to be replaced together with the tokens.
     pub(super) enrolments: Enrolments,
     /// The index of the last change to any of these tables.
     pub(crate) index: Index,
@@ -33,7 +33,7 @@ pub struct Acl {
     pub(crate) bootstrapped: Index,
 }
 
-/// Without the rows, which hold secrets.
+/// Omits the rows, which hold secrets.
 impl fmt::Debug for Acl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Acl").field("index", &self.index).finish_non_exhaustive()
@@ -137,7 +137,7 @@ impl Acl {
         self.digests.get(digest).and_then(|accessor| self.tokens.get(accessor))
     }
 
-    /// The row of a token, with its spelling if it has one.
+    /// Wraps a token in an `AclRow`, together with its `TokenSpelling` if it has one.
     pub(crate) fn token_row(&self, token: Arc<Token>) -> AclRow {
         match self.spellings.get(&token.accessor) {
             Some(spelling) => AclRow::SpelledToken(token, Arc::clone(spelling)),
@@ -184,7 +184,7 @@ impl Acl {
         Rights::new(open, policies.iter().flat_map(|policy| &policy.rules))
     }
 
-    /// Only the policies, the roles, and an anonymous token without permissions. Bootstrapping is closed.
+    /// Keeps only the policies, the roles, and an anonymous token without permissions. ACLs count as bootstrapped.
     pub(super) fn without_credentials(self) -> Self {
         let anonymous =
             self.token(Token::ANONYMOUS).map(|token| Token { grants: Grants::default(), ..Token::clone(token) });
@@ -228,7 +228,7 @@ impl Acl {
         }
     }
 
-    /// Returns whether it was there.
+    /// Removes a row, and returns whether it existed.
     pub(super) fn remove(&mut self, key: &AclKey) -> bool {
         match key {
             AclKey::Policy(id) => {
@@ -250,7 +250,7 @@ impl Acl {
         }
     }
 
-    /// Leaves its spelling. Returns whether it was there.
+    /// Removes a token, but not its `TokenSpelling`. Returns whether it existed.
     fn remove_token(&mut self, accessor: Uuid) -> bool {
         let Some(token) = self.tokens.remove(&accessor) else { return false };
         self.digests.remove(&token.digest);
@@ -260,7 +260,7 @@ impl Acl {
         true
     }
 
-    /// The row with this key. A token comes without its spelling.
+    /// The row with this key. A token is returned without its `TokenSpelling`.
     pub(super) fn get(&self, key: &AclKey) -> Option<AclRow> {
         match key {
             AclKey::Policy(id) => self.policy(*id).cloned().map(AclRow::Policy),
@@ -290,7 +290,7 @@ impl Acl {
     }
 }
 
-/// Replication may give a name to another row before it renames the one that had it.
+/// Removes `name` from the index if `holder` still has it. Replication may already have given it to another row.
 fn release_name(names: &mut OrdMap<Arc<str>, Uuid>, name: &str, holder: Uuid) {
     if names.get(name) == Some(&holder) {
         names.remove(name);
@@ -340,7 +340,7 @@ fn global_policy(id: Uuid, name: &str, level: Level) -> AclPolicy {
 }
 
 impl Store {
-    /// Everything about access control.
+    /// The ACL tables.
     pub const fn acl(&self) -> &Acl {
         &self.acl
     }
@@ -389,12 +389,12 @@ impl Store {
         };
         let rows = built_in().map(|policy| AclRow::Policy(Arc::new(policy))).into_iter();
         for row in rows.chain([AclRow::Token(Arc::new(token))]) {
-            // Refused if it is there.
+            // A row that already exists is refused, and stays as it is.
             let _ = self.put_acl(&row, true, change);
         }
     }
 
-    /// A write that would leave the row equal changes no index.
+    /// Creates (if `new`) or updates an ACL row. A write that would leave the row equal changes no index.
     fn put_acl(&mut self, row: &AclRow, new: bool, change: &mut Change) -> Result<AclRow, AclRefusal> {
         let key = row.key();
         let old = self.acl.get(&key);
@@ -438,7 +438,7 @@ impl Store {
             self.revoke_machine(*accessor, change);
         }
         if let AclKey::Method(name) = key {
-            // In a secondary, global tokens come from the primary's method of that name.
+            // A secondary keeps global tokens: they come from the primary's auth method of the same name.
             let is_own = |token: &Token| token.local || self.replication().is_none();
             let tokens = self.acl.tokens().filter(|token| token.method == *name && is_own(token));
             let tokens = tokens.map(|token| AclKey::Token(token.accessor));

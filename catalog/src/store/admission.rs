@@ -12,7 +12,7 @@ use crate::txn::{TxnOp, TxnPut};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Maximum length of a root certificate. All retired ones share a row, which a restore puts into one entry of the log.
+/// Maximum size of a root certificate in bytes. A restore must fit all retired roots into one log entry.
 const ROOT_MAX: usize = 256 << 10;
 
 impl Store {

@@ -8,7 +8,7 @@ use crate::model::{CheckId, Index, LOCK_DELAY_MAX, PreparedQuery, SERF_HEALTH, S
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Consul's default.
+/// Consul's default lock-delay.
 const LOCK_DELAY: Duration = Duration::from_secs(15);
 
 impl Store {
@@ -16,7 +16,7 @@ impl Store {
         self.bridge.as_ref()
     }
 
-    /// A bridge that is still connected to Consul survives a restore. A stopped one is dropped.
+    /// The bridge, if it is still connected to Consul. Only such a bridge survives a restore.
     pub(super) fn connected_bridge(&self) -> Option<Arc<Bridge>> {
         self.bridge.clone().filter(|bridge| !bridge.connection.reveal().is_empty())
     }
@@ -26,7 +26,7 @@ impl Store {
         self.bridge().is_some_and(|bridge| !matches!(bridge.phase, Phase::Finished(_) | Phase::Closed))
     }
 
-    /// Whether it was restored, and no client has written a key or made a session since. Locks end by themselves.
+    /// Whether the store was restored, and no key or session has been written since. Lock releases do not count.
     pub fn is_unused_since_restore(&self) -> bool {
         let keys = self.keys_under("").map(|row| row.entry());
         let keys = keys.map(|key| if key.lock_index > 0 { key.create_index } else { key.modify_index });
@@ -34,7 +34,7 @@ impl Store {
         self.restored.is_some() && last <= Some(self.restore_index)
     }
 
-    /// The keys that the end of a session may have released or deleted, with the index of that.
+    /// The keys that an ending session may have released or deleted, each with the index of that change.
     pub fn former_locks(&self) -> impl Iterator<Item = (Index, &str)> {
         let released =
             self.keys_under("").map(|row| row.entry()).filter(|key| key.lock_index > 0 && key.session.is_none());
@@ -106,7 +106,7 @@ impl Store {
         Ok(())
     }
 
-    /// Binds a session to its agent's own check, and ends it if its node or a check has failed here.
+    /// Takes over a session from Consul, binding it to the local `serfHealth`. Ends it if its node or a check fails.
     fn adopt_session(&mut self, mut session: Session, change: &mut Change) {
         let checks = session.node_checks.iter_mut().chain(session.service_checks.iter_mut().map(|check| &mut check.id));
         for id in checks.filter(|id| id.as_str() == MIRROR) {

@@ -33,9 +33,9 @@ impl Store {
         }
     }
 
-    /// This store with what an agent itself knows about its node in a scope; `None` if that is nothing. The permissions
-    /// decide about names that the store does not show already. Of the instances with the folded IDs in `denied` (the empty
-    /// one: the node), only maintenance and the failures of listed checks apply.
+    /// Overlays this cached store with the agent's local state of its own node in `scope`; `None` if it has none there.
+    /// `permissions` apply to names that the store does not show already. `denied` holds the folded IDs of instances
+    /// whose registration is refused (`""`: the node); for these, only maintenance and failures of cached checks apply.
     pub fn with_own_rows<'a>(
         &self,
         scope: &Scope,
@@ -74,11 +74,11 @@ impl Store {
 
         let mut store = self.clone();
         store.add_node(node);
-        // The agent is alive, whatever the servers thought.
+        // Drop the cached node checks, and always `serfHealth`: this agent is alive, whatever the servers recorded.
         store.drop_checks(&key, "", |check| is_accepted(&check.service_id) || *check.id == *SERF_HEALTH);
         for service in listed.iter().filter(|service| is_accepted(&service.id)) {
             store.services.remove(&key, &service.id.folded());
-            // The agent cannot know what the leader and the voters have decided.
+            // Keep retention markers and the verdicts of monitors and callers, which the agent cannot know locally.
             store.drop_checks(&key, &service.id.folded(), |check| !check.is_marker() && !check.is_verdict());
         }
 
@@ -95,7 +95,7 @@ impl Store {
         for service in own {
             store.services.insert(match self.services.get(&key, &service.id.folded()) {
                 _ if !service.enable_tag_override => Arc::clone(service),
-                // The catalog owns these tags, and they may be why the query's rows lack the instance.
+                // With tag override, the catalog's tags apply. They may be why a query by tag omits the instance.
                 Some(listed) => Arc::new(Service { tags: listed.tags.clone(), ..Service::clone(service) }),
                 None if selects_tags => continue,
                 None => Arc::clone(service),
@@ -104,7 +104,7 @@ impl Store {
         Some(store)
     }
 
-    /// Whether a scope has an instance on this node with one of these folded IDs. The empty one stands for any.
+    /// Whether `scope` has an instance on this node with one of these folded IDs. An empty ID matches any instance.
     pub fn lists_any(&self, scope: &Scope, node: &str, ids: &BTreeSet<Arc<str>>) -> bool {
         let Some(is_selected) = self.selector(scope) else { return false };
         let node = folded(node);
@@ -114,7 +114,7 @@ impl Store {
         ids.iter().filter_map(|id| self.services.get(&node, id)).any(|service| is_selected(service))
     }
 
-    /// Tells the instances that belong to a scope; `None` if no agent registers those.
+    /// A predicate for the instances that belong to `scope`; `None` for scopes whose rows no agent registers.
     fn selector(&self, scope: &Scope) -> Option<impl Fn(&Service) -> bool + use<>> {
         let (name, is_mesh) = match scope {
             Scope::Service(name) => (name.clone(), false),

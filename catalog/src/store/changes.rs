@@ -7,17 +7,17 @@ use crate::model::{Index, KvRow, Node, PreparedQuery, Service};
 use imbl::OrdMap;
 use std::collections::BTreeMap;
 
-/// Maximum number of folders that are counted separately.
+/// Maximum number of KV folders that a restore's summary counts separately.
 const FOLDERS_MAX: usize = 100;
-/// Stands for the further folders. No folder's name ends like this.
+/// The label under which all folders beyond `FOLDERS_MAX` are counted. No real folder can have this name.
 const OTHER_FOLDERS: &str = "(others)";
 
-/// How many rows of one kind and folder return, change and go.
+/// How many rows of one kind, and of one KV folder, a restore brings back, changes and removes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChangeCount {
-    /// In the plural, such as `keys`.
+    /// The kind of rows, in the plural, such as `keys`.
     pub kind: &'static str,
-    /// Empty for keys outside any folder, and for other kinds.
+    /// The KV folder; empty for keys outside any folder, and for other kinds of rows.
     pub folder: String,
     pub returned: u64,
     pub changed: u64,
@@ -145,14 +145,14 @@ impl Store {
             .collect()
     }
 
-    /// The top folders with a held lock in which the `restored` store has other data, each with one such lock. The holder
-    /// probably keeps that data in its memory, and would not notice the change.
+    /// The top-level KV folders that contain a held lock and whose data differs in `restored`, each with one such lock
+    /// key. The lock's holder probably caches that data in memory, and would not notice the restore.
     pub fn changed_folders_of_locks(&self, restored: &Self) -> BTreeMap<String, String> {
         let locks = self.sessions.iter().flat_map(|session| self.kv.held_by(session.id));
         let mut folders: BTreeMap<_, _> =
             locks.map(|key| (folder_below(key, "").to_owned(), key.to_string())).collect();
 
-        // A key that has ever been a lock is no holder's data.
+        // Keys that have ever been locked, and semaphores, are coordination state and do not count as data.
         let is_data = |row: &KvRow| row.entry().lock_index == 0 && !row.entry().is_live();
         folders.retain(|folder, _| {
             !folder.is_empty()

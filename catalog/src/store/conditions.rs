@@ -12,7 +12,7 @@ const PER_NODE_MAX: usize = 32;
 /// The conditions of one node, each with the Unix time in ms at which its kind was first reported.
 pub(crate) type Reported = Arc<[(Condition, u64)]>;
 
-/// By folded node name. Nodes without conditions have no row.
+/// The conditions that agents have reported, by folded node name. Nodes without conditions have no row.
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Conditions {
     pub(crate) rows: OrdMap<Arc<str>, Reported>,

@@ -1,7 +1,7 @@
-//! Remembers the tokens that a server may have in its configuration, so that no leader creates one a second time.
+//! Remembers deleted tokens, so that a leader does not recreate one that is still in its configuration.
 //!
-//! The store does not know the servers' configurations, so it remembers every lasting token that is deleted. The table is
-//! bounded, and forgets those last that look as a leader creates them.
+//! The store does not know the servers' configurations, so it remembers every deleted token that has no expiry or auth
+//! method. When the table is full, the tokens that look like configured ones are forgotten last.
 
 use super::Store;
 use super::apply::Change;
@@ -12,7 +12,7 @@ use imbl::OrdMap;
 /// Maximum number of remembered tokens. Beyond it, half of them are forgotten.
 const TOKENS_MAX: usize = 4096;
 
-/// By the digest of the secret: whether it looked configured, and the index of its deletion.
+/// Deleted tokens by the digest of their secret: whether each looked like a configured one, and its deletion index.
 pub(super) type ConfiguredTokens = OrdMap<[u8; 32], (bool, Index)>;
 
 impl Token {
@@ -20,7 +20,7 @@ impl Token {
     pub const MANAGEMENT_DESCRIPTION: &str = "Initial Management Token";
     /// The description of `acl.tokens.agent`, if a leader has created it.
     pub const SERVERS_DESCRIPTION: &str = "Nodes of the servers";
-    /// The same for `acl.tokens.dns`.
+    /// The description of `acl.tokens.dns`, if a leader has created it.
     pub const DNS_DESCRIPTION: &str = "DNS";
 
     pub(super) fn looks_configured(&self) -> bool {
@@ -35,7 +35,7 @@ impl Store {
         self.configured_tokens.contains_key(digest) && self.acl.token_by(digest).is_none()
     }
 
-    /// Call it before a row is deleted.
+    /// Records the deletion of a token that may be in a server's configuration. Call this before the row is deleted.
     pub(super) fn remember_configured_token(&mut self, key: &AclKey, change: &Change) {
         let AclKey::Token(accessor) = key else { return };
         let Some(token) = self.acl.token(*accessor) else { return };

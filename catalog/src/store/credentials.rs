@@ -1,4 +1,4 @@
-//! Removes from a backup whatever would let a thief of its secrets into the cluster that restores it.
+//! Strips credentials from a backup, so that secrets stolen from it give no access to the cluster that restores it.
 
 use super::Store;
 use super::configured_tokens::ConfiguredTokens;
@@ -25,7 +25,7 @@ impl Store {
             store.prepared.insert(Arc::new(PreparedQuery { token: String::new(), ..PreparedQuery::clone(query) }));
         }
 
-        // Every field is named, so that a new table needs a decision.
+        // Every field is listed, so that a new table does not compile until it is handled here.
         Self {
             acl: store.acl.without_credentials(),
             configured_tokens: ConfiguredTokens::new(),

@@ -5,10 +5,10 @@
 use imbl::{OrdMap, OrdSet};
 use std::sync::Arc;
 
-/// Maximum number of delays that one command removes.
+/// Maximum number of expired lock-delays that one command removes.
 const REAPED_AT_ONCE: usize = 256;
 
-/// The log time until which each of these keys cannot be locked.
+/// The keys under a lock-delay, each with the log time in ms until which it cannot be locked.
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Delays {
     rows: OrdMap<Arc<str>, u64>,
@@ -33,7 +33,7 @@ impl Delays {
         self.by_end.insert((until_ms, key));
     }
 
-    /// Converts every end to another log's time.
+    /// Converts the end of every lock-delay with `time`, from one log's clock to another's.
     pub(crate) fn carry_over(&mut self, time: impl Fn(u64) -> u64) {
         for (key, until_ms) in &self.rows.clone() {
             self.insert(Arc::clone(key), time(*until_ms));

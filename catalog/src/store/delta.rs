@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 /// Maximum number of versions from which a delta can be made.
 const VERSIONS_MAX: usize = 256;
-/// Maximum number of changed nodes that those versions list together.
+/// Maximum total length of the changed-node lists in a `PartHistory`. Beyond it, the oldest versions are dropped.
 const LISTED_MAX: usize = 16_384;
-/// Estimated memory for one node, in bytes: its digest, and its share of the node table that is kept.
+/// Estimated memory of a `PartHistory` per node, in bytes: the node's digest, and its share of `NodeVersions`.
 const NODE_BYTES: usize = 128;
 
 /// Turns one version of a partial store into another: see [`Store::apply_delta`].
@@ -27,33 +27,33 @@ pub struct Delta {
 
 #[derive(Debug)]
 struct Version {
-    /// A hash of the changes that led to it. The first one is a digest.
+    /// A hash of the changes that led to this version. The first version's ID is the digest of its rows.
     id: u64,
-    /// The fingerprint of its rows, by which readers may also name it. Computing it reads every row, so it is set only
-    /// when a reader has fetched the whole version.
+    /// The fingerprint of the version's rows, which readers may send instead of `id`. Computing it reads every row, so
+    /// it is set only when a reader has fetched the whole version.
     fingerprint: Option<u64>,
     /// The nodes in which it differs from the version before.
     nodes: Vec<Arc<str>>,
 }
 
-/// The recent versions of what one authorizer sees of a service or a prepared query.
+/// The recent versions of a partial store, from which deltas are made: one authorizer's view of a service or query.
 #[derive(Debug)]
 pub struct PartHistory {
     scope: Scope,
     nodes: NodeVersions,
     /// The inputs other than nodes: the feature level and, for a prepared query, the index of that table.
     basis: (u32, Option<Index>),
-    /// A hash of the rows of each node in the part.
+    /// A hash of the rows of each node in the partial store.
     digests: BTreeMap<Arc<str>, u64>,
-    /// The oldest first. Never empty.
+    /// The versions, oldest first. Never empty.
     versions: VecDeque<Version>,
 }
 
 impl PartHistory {
-    /// Starts at `part`, which is what the authorizer sees of a part of `whole`. `None` for scopes that have no deltas.
+    /// Starts a history at `part`, a partial store that was made from `whole`. `None` if its scope has no deltas.
     pub fn new(whole: &Store, part: &Store) -> Option<Self> {
         let scope = part.scope.clone().filter(|scope| match scope {
-            // Endpoints can change without any change on their nodes.
+            // Mesh endpoints can change without a change on their nodes, so they have no deltas.
             Scope::Prepared(name) => !whole.selects_endpoints(name),
             other => matches!(other, Scope::Service(_)),
         })?;
@@ -67,7 +67,7 @@ impl PartHistory {
         })
     }
 
-    /// Moves on to a later state of the same log. `None` if the history must start again.
+    /// Records the changes up to `whole`, a later state of the same log. `None` if a new history must be started.
     pub fn advance(mut self, whole: &Store, permissions: &dyn Authorizer) -> Option<Self> {
         if basis(whole, &self.scope) != self.basis {
             return None;

@@ -89,7 +89,7 @@ impl Store {
         }
 
         let mut changed = self.dependencies.remove_before(&key, now_ms.saturating_sub(VALID_FOR_MS - 1));
-        // The leader sends an empty report while there are misses.
+        // An empty report removes expired misses (failed look-ups). The leader sends one while there are misses.
         if on.is_empty() {
             for miss in self.removable_misses() {
                 changed |= self.dependencies.rows.remove(&miss as &dyn Parts<3>).is_some();
@@ -116,8 +116,8 @@ impl Store {
         Ok(())
     }
 
-    /// Keeps a node within its limit. Rows whose instance or service is gone go first, then the oldest. Rows that are attributed to
-    /// a service count as gone, because servers of earlier releases must evict the same rows.
+    /// Evicts a node's excess dependencies: first those whose instance or service is gone, then the oldest. Rows
+    /// attributed to a service count as gone, because servers of earlier releases must evict the same rows.
     fn evict_dependencies(&mut self, node: &str) {
         let excess = self.dependencies.under(node).count().saturating_sub(PER_NODE_MAX);
         if excess == 0 {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl Store {
-    /// Writes the maintenance check, unless a service that loses an instance by it would keep too few.
+    /// Writes the maintenance check, unless an affected service would keep fewer than `min_available` instances.
     pub(super) fn drain(
         &mut self,
         node: &NodeName,

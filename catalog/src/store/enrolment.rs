@@ -18,7 +18,7 @@ use uuid::Uuid;
 pub struct Enrolments {
     pub(super) invitations: OrdMap<Uuid, Arc<Invitation>>,
     digests: OrdMap<Digest, Uuid>,
-    /// By folded name.
+    /// The machines, by folded node name.
     pub(crate) machines: OrdMap<Arc<str>, Arc<Machine>>,
     /// The machines that are not revoked: by their agent token's accessor, and by invitation in the order of their
     /// enrolment.
@@ -26,10 +26,10 @@ pub struct Enrolments {
     by_invitation: OrdMap<Uuid, OrdMap<Index, Arc<Machine>>>,
     /// The index of the last change, or 0 without rows, so that a backup's header shows whether it has any.
     pub(super) index: Index,
-    /// The rows of revoked machines that a later invitation has admitted again, by folded name. The revocation still applies
-    /// to earlier invitations, also once the machine is removed.
+    /// Earlier revocations of machines that have since enrolled with a newer invitation, by folded name. Each still
+    /// bars its machine from older invitations, even after the machine is removed.
     pub(super) readmissions: OrdMap<Arc<str>, Arc<Machine>>,
-    /// As `index`, for that table.
+    /// The index of the last change, or 0 while `readmissions` is empty.
     pub(super) readmissions_index: Index,
 }
 
@@ -112,7 +112,7 @@ impl Enrolments {
         self.remove_if_unused(machine.invitation);
     }
 
-    /// Also removes the revoked machines that no other invitation could bring back.
+    /// Ends an invitation with `status`, and drops the revoked machines that no remaining invitation could admit.
     fn end(&mut self, id: Uuid, status: InvitationStatus) {
         let Some(invitation) = self.invitations.get_mut(&id) else { return };
         Arc::make_mut(invitation).status = status;
@@ -193,8 +193,8 @@ impl Store {
         Ok(())
     }
 
-    /// Revokes an invitation. With `with_machines`, its machines are removed rather than revoked, so that those which
-    /// have a replacement for the invitation can enrol again.
+    /// Revokes an invitation. With `with_machines`, its machines are removed rather than marked as revoked, so that a
+    /// machine that has been given another invitation can enrol again.
     fn revoke_invitation(
         &mut self,
         id: Uuid,
@@ -252,7 +252,7 @@ impl Store {
         if let Some(revoked) = former.filter(|former| former.accessors.is_none() && self.feature_level >= FLEET_LEVEL) {
             self.acl.enrolments.insert_readmission(revoked);
         }
-        // Without its machine, the node would escape the revocation of the invitation.
+        // Remove the evicted machine's node too, since revoking the invitation would no longer find it.
         if let Some(evicted) = evicted {
             self.remove_node(&evicted.name.folded(), change);
         }
@@ -275,7 +275,7 @@ impl Store {
         }
     }
 
-    /// If the invitation is full: its oldest absent machine, or else its oldest failed one.
+    /// The machine to evict if the invitation is full: the oldest without a node, or else the oldest whose node failed.
     fn machine_to_evict(&self, invitation: Uuid) -> Result<Option<Arc<Machine>>, EnrolmentRefusal> {
         if self.enrolments().count_of(invitation) < MACHINES_MAX {
             return Ok(None);
@@ -318,7 +318,7 @@ impl Store {
 
     fn enrolments_changed(&mut self, change: &mut Change) {
         let enrolments = &mut self.acl.enrolments;
-        // Every machine depends on an invitation.
+        // Every machine belongs to an invitation, so without invitations both tables are empty.
         enrolments.index = if enrolments.invitations.is_empty() { Index(0) } else { change.index };
         enrolments.readmissions_index = if enrolments.readmissions.is_empty() { Index(0) } else { change.index };
         self.acl_changed(change);

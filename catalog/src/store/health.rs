@@ -14,7 +14,7 @@ use crate::model::{Check, SERF_HEALTH, Service, ServiceKind, ServiceName, Status
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// An instance that fails twice within this log time is flapping.
+/// An instance is flapping if it fails twice within this many ms of log time.
 const FLAPPING_MS: u64 = 2 * 60 * 1000;
 
 fn key_of(instance: &Arc<Service>) -> Key<2> {
@@ -28,8 +28,8 @@ fn destination_of(instance: &Service) -> Option<Arc<str>> {
 }
 
 impl Store {
-    /// Whether this instance's service is below its minimum and may get it back, so that being critical must not
-    /// deregister it.
+    /// Whether this instance is exempt from deregistration for being critical: its service is below its minimum, and
+    /// the instance may still recover.
     pub fn is_protected(&self, instance: &Service) -> bool {
         let row = self.retention.row(instance).filter(|row| self.retention.shortfall(&row.pool) > 0);
         row.is_some_and(|row| self.feature_level < LIVENESS_LEVEL || row.may_return(self.time_ms))
@@ -48,7 +48,7 @@ impl Store {
         super::key::under(&self.retention.rows, [&*folded(node)]).any(|row| self.has_minimum(row))
     }
 
-    /// Whether a minimum applies to the instance of a check or, for the check of a node, to any on that.
+    /// Whether the service of the check's instance has a minimum. For a node check, any instance on the node counts.
     pub fn has_minimum_for(&self, check: &Check) -> bool {
         match self.service(&check.node, &check.service_id) {
             Some(instance) => self.retention.row(instance).is_some_and(|row| self.has_minimum(row)),
@@ -75,12 +75,12 @@ impl Store {
         self.retention.pools.values().map(|pool| pool.retained().len()).sum()
     }
 
-    /// The command that is due at this log time.
+    /// The command that ends retentions, if any has expired by this log time.
     pub fn retention_expiry(&self, now_ms: u64) -> Option<HealthCommand> {
         self.retention.next_expired(now_ms).map(|_| HealthCommand::Expire)
     }
 
-    /// This partial store without the checks of monitors and callers, which their agent does not own.
+    /// This partial store without the checks that monitors and callers decide, which the node's agent does not own.
     #[must_use]
     pub fn without_reachability(mut self) -> Self {
         for check in self.checks.clone().iter().filter(|check| check.is_verdict()) {
@@ -104,14 +104,14 @@ impl Store {
         match check.status {
             Status::Passing => State::Passing,
             _ if check.id.is_maintenance() => State::Maintenance,
-            // The check of a node connects to something other than the instance.
+            // A refused node check does not mean that the instance's port is closed: it connects to something else.
             _ if !check.service_id.is_empty() && contact() == Contact::Closed => State::Closed,
             Status::Warning => State::Warning,
             Status::Critical => State::Critical,
         }
     }
 
-    /// What monitors connect to for an instance. A program behind a proxy should listen only on loopback.
+    /// The row whose port monitors test: the instance's proxy, if any, as the instance may listen on loopback only.
     pub(crate) fn probed_for<'a>(&'a self, instance: &'a Service) -> Option<&'a Service> {
         let mut proxies = self.services.in_mesh_on(&instance.name.folded(), &instance.node.folded());
         let proxy = proxies.find(|proxy| destination_of(proxy) == Some(instance.id.folded()));
@@ -172,7 +172,7 @@ impl Store {
             return NodeState::Live;
         }
         let since_ms = self.status_since_ms(node, SERF_HEALTH).map(|unix_ms| unix_ms.saturating_sub(self.clock()));
-        // The history has dates, which a jump of the clock makes older. The row has log time.
+        // Take the later time: a clock jump can make the history's wall-clock time too early, but not the row's.
         NodeState::after_failure(since_ms.max(row.failed_ms).unwrap_or_default(), self.time_ms)
     }
 
@@ -182,9 +182,9 @@ impl Store {
         let Some(instance) = ranked else { return Liveness::default() };
 
         let own = self.checks.of_instance(node, id).iter().filter(|check| !check.is_reachability());
-        // If only its node has a failing check, its own have reached it.
+        // If only a node check fails, the instance's own passing checks show that it responds.
         let without_failure = if own.clone().next().is_some() { Contact::Responds } else { Contact::Unknown };
-        // Only for these checks does a change queue the proxy.
+        // Use only checks of the proxy's destination service: changes of others do not queue the proxy for an update.
         let destination = Proxy::destination_of(instance).unwrap_or_default();
         let is_followed =
             |check: &&Arc<Check>| *check.service_name.folded() == *folded(&destination) && !check.is_reachability();
@@ -194,7 +194,7 @@ impl Store {
         Liveness { has_live_node: !self.has_failed(node), contact }
     }
 
-    /// The checks of the instance that a proxy stands for. Its alias check does not show why they fail.
+    /// The checks of the instance behind a proxy. The proxy's alias check does not show why they fail.
     pub(super) fn checks_behind(&self, proxy: &Service) -> &[Arc<Check>] {
         destination_of(proxy).map_or(&[], |id| self.checks.of_instance(&proxy.node.folded(), &id))
     }
@@ -339,7 +339,7 @@ impl Store {
             return;
         }
         let was_retained = old.is_some_and(|old| old.retained.is_some());
-        // No check changes when a node is lost, but the minimum does.
+        // No check changes when a failed node starts to count as lost, but a percentage minimum does.
         let changes_minimum = old.is_some_and(Row::is_lost) != new.as_ref().is_some_and(Row::is_lost);
         change.pools.extend(old.into_iter().chain(&new).map(|row| row.pool.clone()));
         self.retention.set(key, new);
@@ -361,7 +361,7 @@ impl Store {
     pub(super) fn update_retention(&mut self, change: &mut Change) {
         let mut instances = std::mem::take(&mut change.instances);
         if self.feature_level >= LIVENESS_LEVEL {
-            // Monitors test an instance at its proxy, and so not at all behind one without a port.
+            // Also update the instance behind a changed proxy: monitors test it at the proxy's port, if there is one.
             let proxies = instances.iter().filter_map(|Key([node, id])| self.services.get(node, id));
             let destinations = proxies.filter_map(|proxy| Some(Key([proxy.node.folded(), destination_of(proxy)?])));
             instances.extend(Vec::from_iter(destinations));
@@ -369,7 +369,7 @@ impl Store {
         instances.sort_unstable();
         instances.dedup();
 
-        // The entry may remove the last instance that shows an outage.
+        // Note when each outage began: this entry may remove the last retained instance, which records that time.
         let retained =
             instances.iter().filter_map(|key| self.retention.rows.get(key)).filter(|row| row.retained.is_some());
         let outages: BTreeMap<_, _> =
@@ -439,7 +439,7 @@ impl Store {
             let confirms_initial_status =
                 status == check.status && status != Status::Critical && check.output.is_empty();
             let check = Check { status, output: output.to_owned(), definition, ..check.clone() };
-            // The history must show that the instance has passed a test.
+            // Record a result that only confirms the initial status, so the history shows that the instance has passed.
             if confirms_initial_status
                 && check.has_private_definition()
                 && self.feature_level >= SHARED_DEFINITIONS_LEVEL

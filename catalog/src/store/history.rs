@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 /// Maximum number of changes that are kept of one check.
 const TRANSITIONS_MAX: usize = 50;
-/// Maximum number of bytes that are kept of the output that came with a change.
+/// Maximum length in bytes of the check output that is stored with a change of status.
 const OUTPUT_MAX: usize = 256;
 
 /// The changes of status by node and check, and what time they happened at.
@@ -50,7 +50,7 @@ impl History {
         self.insert(node, id, transitions);
     }
 
-    /// Equal outputs share their memory: most checks alternate between a few.
+    /// Stores a check's history. Equal outputs share one allocation, since most checks alternate between a few.
     pub(super) fn insert(&mut self, node: Arc<str>, check: Arc<str>, mut transitions: Vec<Transition>) {
         for at in 1..transitions.len() {
             let (before, rest) = transitions.split_at_mut(at);

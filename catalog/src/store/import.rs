@@ -127,7 +127,7 @@ impl Import {
         }
 
         for name in store.nodes.rows().clone().keys() {
-            // If nodes share an ID, it must find the last by name, as it does after a restore.
+            // Reinsert in name order: an ID that several nodes share must map to the last, as after a restore.
             if let Some(row) = store.nodes.remove(name) {
                 store.insert_node(row);
             }
@@ -158,7 +158,7 @@ impl Import {
             mesh.entries.index = index;
         }
 
-        // Earlier releases would take the certificates of an imported authority for those of servers.
+        // Require the current level: earlier releases would accept an imported CA's certificates as those of servers.
         store.feature_level = FEATURE_LEVEL;
         Ok(store)
     }

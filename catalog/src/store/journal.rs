@@ -48,7 +48,7 @@ impl Journal {
         journal
     }
 
-    /// The results follow all other entries of checks, since the feature level never falls.
+    /// The position of the first `CheckResult`. All `Check` events precede it, since the feature level never falls.
     fn first_check_result(&self) -> usize {
         self.0[EventKind::Check as usize].iter().take_while(|entry| matches!(entry.event, Event::Check { .. })).count()
     }
@@ -107,7 +107,7 @@ impl Store {
         });
     }
 
-    /// Records a write of a check, if it is news. Its history must include the write.
+    /// Records a check's change of status, first failure or start of maintenance. Its history must include this write.
     pub(super) fn journal_check(&mut self, old: Option<&Check>, check: &Check, change: &mut Change) {
         match old {
             Some(old) if old.status != check.status => self.journal_status(check, Some(old.status), change),
@@ -151,7 +151,7 @@ impl Store {
         }
     }
 
-    /// What the leader last saw of a server, and when.
+    /// The last state that the leader recorded for a server, and when, in ms since 1970.
     pub fn server_state(&self, name: &str) -> Option<(ServerState, u64)> {
         let key = folded(name);
         self.journal.of(EventKind::Server).find_map(|entry| match &entry.event {

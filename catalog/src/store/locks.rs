@@ -93,7 +93,7 @@ impl Store {
         Ok(Session { node, ..session.clone() })
     }
 
-    /// Does not change any index, so no reader wakes.
+    /// Restarts a session's TTL. No index changes, so no blocking query wakes.
     fn renew_session(&mut self, id: Uuid) -> Option<Arc<Session>> {
         let session = Arc::clone(&self.sessions.get(id)?.session);
         self.sessions.insert(SessionRow { session: Arc::clone(&session), renewed_ms: self.time_ms });
@@ -193,7 +193,7 @@ impl Store {
         entry.map_or_else(Lock::default, |entry| Lock { session: entry.session, index: entry.lock_index })
     }
 
-    /// Locks a key for a session and sets it; its holder may set it again, and holds the same lock.
+    /// Locks a key for a session and sets its value. The current holder may repeat this, and keeps its lock index.
     pub(super) fn lock_key(
         &mut self,
         key: &str,
@@ -216,7 +216,7 @@ impl Store {
         Ok(())
     }
 
-    /// Releases a lock, which any session may take at once, and sets the key.
+    /// Releases a lock without a lock-delay, and sets the key's value.
     pub(super) fn unlock_key(
         &mut self,
         key: &str,

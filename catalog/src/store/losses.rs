@@ -1,8 +1,8 @@
 //! The services that callers cannot use: those that are down, and those that have lost their last instance.
 //!
-//! No table lists the names that once had instances. The journal, the dependencies and the retention table show it for a
-//! while, and a name without such evidence counts as one that never existed. A removed instance leaves no status either, so
-//! the leader records among the dependencies when a service is down for its callers, and when it recovers.
+//! No table lists the services that once had instances. The journal, the dependencies and the retention table give
+//! evidence of that for a while; without it, a service counts as never having existed. A removed instance leaves no
+//! status either, so the leader records outages and recoveries in the table of dependencies.
 
 use super::Store;
 use super::key::Key;
@@ -14,8 +14,8 @@ use crate::model::{Attribution, Dependency, Event, EventKind, Index, SERVERS_SER
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// How long the report of a miss stays valid, in ms of log time. Agents repeat it at a third of this interval. It is
-/// shorter than the delay of the alert, so that one report for one service fires none.
+/// How long a reported miss (a look-up that found no healthy instance) is valid, in ms of log time. Agents repeat it at
+/// a third of this interval. It is shorter than the alert's delay, so a single report fires no alert.
 const MISS_VALID_FOR_MS: u64 = 90_000;
 
 /// Why every instance of a service is critical, by its own checks or by those of its proxies.
@@ -31,7 +31,7 @@ pub(crate) enum Outage {
 pub(crate) struct Misses {
     /// The look-ups that keep finding no healthy instance, as keys of dependencies.
     pub(crate) lookups: Vec<[Arc<str>; 3]>,
-    /// The log time of their last report, and those of the leader's last records.
+    /// The log times of the last failed look-up's report, and of the leader's last outage and recovery records.
     reported_ms: Option<u64>,
     outage_ms: Option<u64>,
     recovery_ms: Option<u64>,
@@ -44,7 +44,7 @@ impl Misses {
     }
 }
 
-/// The outages of large services, so that only a change of one causes a visit of its instances.
+/// Caches whether each large service is down, so that its instances are visited again only after it changes.
 #[derive(Debug, Default)]
 pub struct OutageCache(BTreeMap<Arc<str>, (Index, Option<Outage>)>);
 
@@ -78,7 +78,7 @@ impl OutageWatch {
     pub fn new(store: &Store) -> Self {
         let services = store.misses().into_iter().filter_map(|(name, misses)| {
             let is_recorded = misses.down_since_ms().is_some();
-            // Earlier misses say nothing about the next failure, such as that of a job at its end.
+            // Ignore misses from before the last recovery: the next failure may be harmless, such as the end of a job.
             let is_missed = misses.reported_ms > misses.recovery_ms;
             (is_recorded || is_missed).then_some((name, is_recorded))
         });
@@ -89,7 +89,7 @@ impl OutageWatch {
         self.0.is_empty()
     }
 
-    /// The rows that a later state of the store calls for.
+    /// The outage and recovery records that the leader must write, given the current `store`.
     pub fn due_records(&self, store: &Store, cache: &mut OutageCache) -> Vec<Dependency> {
         let record = |(name, is_recorded): &(Arc<str>, bool)| {
             let by = match cache.outage(store, name) {
@@ -104,8 +104,8 @@ impl OutageWatch {
 }
 
 impl Store {
-    /// Removes the misses that would change no trouble, so that they cause no writes. All agents may report a mistyped
-    /// name, so only the dependencies of this node are searched for evidence that it existed.
+    /// Drops from `report` the failed look-ups that would affect no trouble, to avoid writes. Every agent may report a
+    /// mistyped name, so only this node's dependencies are searched for evidence that the service existed.
     pub fn discard_unfounded_misses(&self, node: &str, report: &mut Vec<Dependency>, cache: &mut OutageCache) {
         let is_miss = |row: &Dependency| matches!(Attribution::decode(&row.by), Attribution::Miss(_));
         let node = folded(node);
@@ -117,7 +117,7 @@ impl Store {
         report.retain(|row| !is_miss(row) || is_founded(row.service.folded()));
     }
 
-    /// Whether a trouble will end when the log's time advances, or an expired miss is to be removed.
+    /// Whether any failed look-up is recorded that has yet to expire or be removed. Both need a write to the log.
     pub fn has_misses(&self) -> bool {
         let has_recent = self.dependencies.reports(self.time_ms).any(|([_, by, _], reported_ms)| {
             matches!(Attribution::decode(by), Attribution::Miss(_)) && self.is_recent_miss(reported_ms)
@@ -138,8 +138,8 @@ impl Store {
 }
 
 impl Store {
-    /// `None` if the service with this folded name has no instance, or one that is not critical. Retained instances count
-    /// with their true status.
+    /// Why the service with this folded name is down; `None` if it has no instance, or one that is not critical.
+    /// Retained instances count with their true status.
     pub(crate) fn outage(&self, name: &str) -> Option<Outage> {
         let mut outage = None;
         for instance in self.proxied_instances(name) {
@@ -182,11 +182,11 @@ impl Store {
         rows.map(|row| row.index).fold(self.services.extinct, Index::max)
     }
 
-    /// By the folded name of the service.
+    /// The failed look-ups and outage records of each service, by its folded name.
     pub(crate) fn misses(&self) -> BTreeMap<Arc<str>, Misses> {
         let mut services = BTreeMap::<_, Misses>::new();
         for ([node, by, service], reported_ms) in self.dependencies.reports(self.time_ms) {
-            // An agent's report speaks only for its own node.
+            // Accept outage and recovery records only from a server's node, so that a client agent cannot forge them.
             let is_of_server = || self.services.get(node, SERVERS_SERVICE).is_some();
             match Attribution::decode(by) {
                 Attribution::Miss(by) if self.is_recent_miss(reported_ms) => {
@@ -243,7 +243,7 @@ impl Store {
         times
     }
 
-    /// The rows of expired misses. Their removal wakes blocking queries. Earlier releases keep them for a day.
+    /// The expired failed look-ups. Removing them wakes blocking queries. Earlier releases keep them for a day.
     pub(super) fn removable_misses(&self) -> Vec<Key<3>> {
         if self.feature_level < ENROLMENT_LEVEL {
             return Vec::new();

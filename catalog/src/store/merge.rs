@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 impl Store {
-    /// A checksum of each kind of trust that the restore of an own backup keeps, by its name.
+    /// A checksum for each kind of credentials (tokens, CA, ...) that restoring the cluster's own backup leaves as is.
     pub fn trust_checksums(&self) -> BTreeMap<String, u32> {
         let mut checksums = BTreeMap::<String, u32>::new();
         for table in TABLES {
@@ -30,7 +30,7 @@ impl Store {
         checksums
     }
 
-    /// Whether it has nothing but the agents' nodes, and what the servers' configuration or a primary datacenter writes.
+    /// Whether the store has no user data: only agents' nodes, and rows from the servers' configuration or a primary.
     pub fn is_empty(&self) -> bool {
         let is_copy = self.replication().is_some();
         let mut tokens = self.acl.tokens().filter(|token| token.local || !is_copy);
@@ -48,7 +48,7 @@ impl Store {
         !self.is_agent(node) && !node.is_mirror() && !is_shared_node(&node.name)
     }
 
-    /// The external nodes become those of the backup.
+    /// Replaces the external nodes by those of the backup.
     pub(super) fn merge_nodes(&mut self, backup: &Self, change: &mut Change) {
         let today = self.clone();
         for node in today.nodes().filter(|node| today.is_data(node)) {
@@ -86,7 +86,7 @@ impl Store {
         }
     }
 
-    /// Registers an external node of the backup. Today's results of its checks stay.
+    /// Registers an external node of the backup. Existing checks with the same definition keep their current results.
     fn add_saved_rows(&mut self, node: &Node, backup: &Self, change: &mut Change) {
         let key = node.name.folded();
         let node = self.with_free_id(node);
@@ -107,7 +107,7 @@ impl Store {
             let _ = self.register_unprotected(&register, change);
         }
 
-        // Checks of the type `session` follow today's sessions.
+        // Queue the sessions, so that checks of type `session` are updated from those that exist now.
         change.sessions.extend(backup.sessions.of_node(&key).chain(self.sessions.of_node(&key)).cloned());
     }
 
@@ -116,7 +116,7 @@ impl Store {
         self.sessions.of_node(node).flat_map(|session| session.checks()).map(|id| folded(id).into()).collect()
     }
 
-    /// The keys become those of the backup, and the locks stay today's.
+    /// Replaces the keys by those of the backup, but keeps the current locks.
     pub(super) fn merge_keys(&mut self, backup: &Self, change: &mut Change) {
         let today = std::mem::replace(&mut self.kv, backup.kv.clone());
         self.kv.next_number = self.kv.next_number.max(today.next_number);
@@ -131,7 +131,7 @@ impl Store {
                 let lock = Lock { session: None, ..self.lock_of(saved.key) };
                 match today.get(saved.key).map(|row| row.entry().session) {
                     Some(Some(_holder)) => {}
-                    // No session would ever delete it again.
+                    // The key's session has ended and would have deleted it. If restored, it would stay forever.
                     None if session.behavior == Behavior::Delete => self.remove_key(saved.key, change),
                     _ => self.put_key(saved.key, saved.value, saved.flags, lock, change),
                 }
@@ -139,7 +139,7 @@ impl Store {
         }
     }
 
-    /// Carries a lock of today over to the restored keys. A key that stays keeps its lock index, on which fencing relies.
+    /// Carries a current lock over to the restored keys. A key that stays keeps its lock index, which fencing needs.
     fn keep_lock(&mut self, row: &KvRow, change: &mut Change) {
         let today = row.entry();
         // The key that lists a semaphore's holders is not locked itself.
@@ -160,7 +160,7 @@ impl Store {
         }
     }
 
-    /// The queries become those of the backup, except that those with a session last as long as it does.
+    /// Replaces the prepared queries by the backup's. A query with a session exists only while that session does.
     pub(super) fn merge_queries(&mut self, backup: &Self, change: &mut Change) {
         let today = std::mem::replace(&mut self.prepared, backup.prepared.clone());
         for session in backup.sessions.iter() {
@@ -176,7 +176,7 @@ impl Store {
         }
     }
 
-    /// The config entries become those of the backup, unless they are copies of a primary's.
+    /// Replaces the config entries by those of the backup, unless they are replicated from a primary.
     pub(super) fn merge_entries(&mut self, backup: &Self, change: &mut Change) {
         if self.replication().is_some() {
             return;

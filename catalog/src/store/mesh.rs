@@ -9,7 +9,7 @@ use imbl::OrdMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-/// Virtual addresses are offsets from here.
+/// The network of virtual addresses. Each is stored as an offset from this address.
 const NETWORK: Ipv4Addr = Ipv4Addr::new(240, 0, 0, 0);
 /// The number of offsets, without the first and the last address of 240.0.0.0/4.
 const OFFSETS: u64 = (1 << 28) - 2;
@@ -32,7 +32,7 @@ pub(crate) struct Mesh {
     pub(crate) rotation: Option<Arc<Rotation>>,
     /// See [`Store::ca_provider`].
     pub(crate) provider: Option<Arc<Secret>>,
-    /// When that was set; 0 without one.
+    /// The index at which `provider` was set; 0 without a provider.
     pub(crate) provider_index: Index,
 }
 
@@ -63,7 +63,7 @@ impl Service {
     }
 }
 
-/// The folded name of a service of the mesh, and the instance whose spelling applies.
+/// A mesh service's folded name, and its first instance, which determines the upper and lower case of that name.
 pub(super) struct Spelling {
     key: Arc<str>,
     first: Option<Arc<Service>>,
@@ -87,8 +87,8 @@ impl Store {
         })
     }
 
-    /// A folded name as its first instance spells it, or else its entries, because rules and certificates distinguish
-    /// case.
+    /// The original case of the folded name `key`, from its `first` instance or else its config entries. ACL rules and
+    /// certificates are case-sensitive.
     fn spelled_name(&self, key: &str, first: Option<&Arc<Service>>) -> Option<String> {
         match first {
             Some(instance) => Some(Proxy::destination_of(instance).unwrap_or_else(|| instance.name.to_string())),
@@ -99,7 +99,7 @@ impl Store {
         }
     }
 
-    /// The sources of the spelling of the services that these instances serve in the mesh, before a change.
+    /// Records which instances spell the names of these instances' mesh services, for `notice_respelling`.
     pub(super) fn spellings<'a>(&self, instances: impl IntoIterator<Item = &'a Arc<Service>>) -> Vec<Spelling> {
         if self.feature_level < FLEET_LEVEL {
             return Vec::new();
@@ -112,7 +112,7 @@ impl Store {
         .collect()
     }
 
-    /// Wakes the readers of virtual addresses if a change of instances has altered one of these spellings.
+    /// Wakes the readers of virtual addresses if the case of a service's name has changed since `before`.
     pub(super) fn notice_respelling(&mut self, before: &[Spelling], change: &mut Change) {
         let has_changed = |Spelling { key, first: old }: &Spelling| {
             let new = self.services.in_mesh(key).next();
@@ -271,7 +271,7 @@ impl Store {
         let root = self.authority.as_deref().cloned().or_else(first).ok_or(Refusal::NoAuthority)?;
         let rotation =
             Rotation { config: update.config.clone(), ..self.mesh.rotation.as_deref().cloned().unwrap_or_default() };
-        // The roots list the new intermediate, even if nothing else has changed.
+        // Always raise the CA's index: the list of roots includes the new intermediate, even if nothing else changed.
         self.set_ca(Authority { signing: update.signing.clone(), ..root }, rotation, change);
         Ok(())
     }

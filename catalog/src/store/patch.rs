@@ -1,5 +1,5 @@
-//! Applies the edits by which a restore brings back a cluster's own data. `restore_edits` has planned them from one state of
-//! the store, the base, which the server has also saved. A row that was written since stays, so no write is lost.
+//! Applies the edits that restore a cluster's own backup. `restore_edits` plans them against one state of the store,
+//! the *base*, which the server also saves. A row that was written after the base is kept, so no write is lost.
 //!
 //! Edits are staged first, and no query sees them. The commit applies as many as one entry may, which for most restores is
 //! all. The leader applies the rest in further entries, so that no entry delays heartbeats or other writes for long.
@@ -16,12 +16,12 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// Maximum cost of the edits in one entry. It decides what an entry does, so it never changes.
+/// Maximum total cost of the restore edits that one log entry applies. All servers must agree, so it never changes.
 const COST_MAX: usize = 10_000;
-/// The cost of an edit of an external node. Any other costs 1.
+/// What an edit of an external node's rows counts towards `COST_MAX`. Any other edit counts 1.
 const NODE_EDIT_COST: usize = 10;
 
-/// The write of one row. With `existed`, the base has a version of the row.
+/// A restore's write of one row. `existed` says whether the row was in the base: the store when the edit was planned.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Edit {
     PutKey {
@@ -46,22 +46,23 @@ pub enum Edit {
         node: Arc<Node>,
         existed: bool,
     },
-    /// The new checks come with their instance, which would pass without them.
+    /// Writes an instance together with its new checks, since it would count as passing without them.
     PutInstance {
         instance: Arc<Service>,
         existed: bool,
         checks: Vec<Arc<Check>>,
     },
-    /// Results change often, so the base's version is compared instead of its index. Today's result stays.
+    /// Writes a check's definition if it still equals that of `base`, and keeps the current result. Indexes are not
+    /// compared, because each result changes them.
     PutCheck {
         check: Arc<Check>,
         base: Option<Arc<Check>>,
     },
-    /// Has the base's version.
+    /// Deletes a check, if it still equals this version from the base.
     DeleteCheck(Arc<Check>),
-    /// With the base's checks of the instance.
+    /// Deletes an instance, unless it or its checks have changed. The list has its checks in the base.
     DeleteInstance(NodeName, ServiceId, Vec<Arc<Check>>),
-    /// With the base's checks of the node itself.
+    /// Deletes a node, unless it or its checks have changed or it is in use. The list has its node checks in the base.
     DeleteNode(NodeName, Vec<Arc<Check>>),
 }
 
@@ -83,15 +84,15 @@ impl Edit {
     }
 }
 
-/// The last restore by edits.
+/// The progress of the most recent restore that is applied as row edits.
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct Patch {
     pub(super) id: u64,
     /// The number of steps that have staged edits.
     pub(super) count: u64,
-    /// The log time of the last such step.
+    /// The log time, in ms, of the last step that staged edits.
     pub(super) time_ms: u64,
-    /// The highest index of the base.
+    /// The highest index of the store against which the edits were planned.
     pub(super) base: Index,
     /// The index of the rows that the commit has written; 0 until then.
     pub(super) commit: Index,
@@ -106,7 +107,7 @@ impl Patch {
         self.commit.0 > 0
     }
 
-    /// Whether a row with this `modify_index`, or its absence, is what the base had.
+    /// Whether a row is unchanged since the edits were planned. `modify_index` is `None` if the row is absent now.
     fn is_unchanged(&self, modify_index: Option<Index>, existed: bool) -> bool {
         modify_index.map_or(!existed, |index| existed && index <= self.base)
     }
@@ -119,12 +120,12 @@ impl Store {
         is_unfinished.then_some(Command::Restore(RestoreCommand::Continue))
     }
 
-    /// The number of keys that the restore with this ID has spared, because they were written after its base.
+    /// The number of keys that the restore with this ID left alone, because they were written after it was planned.
     pub const fn spared_keys(&self, id: u64) -> u64 {
         if self.patch.id == id { self.patch.spared_keys } else { 0 }
     }
 
-    /// What these edits make of this store, which is their base.
+    /// A copy of this store with `edits` applied. They must have been planned against this store.
     #[must_use]
     pub fn with_edits(&self, edits: &[Edit]) -> Self {
         let base = self.highest_index();
@@ -160,7 +161,7 @@ impl Store {
         base: Index,
         change: &mut Change,
     ) -> Result<(), Refusal> {
-        // The rows of a whole restore have old indexes, and would pass for those of the base.
+        // Refuse if a full restore came after the plan: its rows have old indexes, and would look unchanged.
         if self.patch.id != id || self.patch.count != count || base < self.restore_index {
             return Err(Refusal::NotStaged { id });
         }
@@ -185,7 +186,7 @@ impl Store {
                 continue;
             };
             cost += NODE_EDIT_COST;
-            // An agent may have taken the name.
+            // Skip the edit if an agent has since registered a node of this name.
             if self.node(node).is_none_or(|present| self.is_data(present)) {
                 self.apply_node_edit(&edit, &node.folded(), change);
             }
@@ -240,7 +241,7 @@ impl Store {
         self.patch.is_unchanged(self.prepared(id).map(|query| query.modify_index), existed)
     }
 
-    /// `node` is folded.
+    /// Applies an edit to the external node with the folded name `node`, unless the row has changed since the plan.
     fn apply_node_edit(&mut self, edit: &Edit, node: &str, change: &mut Change) {
         match edit {
             Edit::PutNode { node: saved, existed } if self.is_node_unchanged(node, *existed) => {

@@ -82,7 +82,7 @@ impl Prepared {
     }
 }
 
-/// An id in the one form that Consul reads.
+/// Parses a UUID only in its hyphenated form, the only one that Consul accepts.
 fn hyphenated(text: &str) -> Option<Uuid> {
     if text.len() == uuid::fmt::Hyphenated::LENGTH { Uuid::try_parse(text).ok() } else { None }
 }
@@ -126,7 +126,7 @@ impl Store {
         self.prepared_changed(change);
     }
 
-    /// A write that would leave the query equal is skipped.
+    /// Creates or replaces a prepared query. A write that would leave it equal changes no index.
     pub(super) fn put_prepared(&mut self, query: &PreparedQuery, change: &mut Change) -> Result<(), Refusal> {
         let other = key(query).and_then(|name| self.prepared.named(&name)).filter(|other| other.id != query.id);
         if other.is_some() {

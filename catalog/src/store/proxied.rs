@@ -14,7 +14,7 @@ pub(crate) struct ProxiedInstance<'a> {
 }
 
 impl<'a> ProxiedInstance<'a> {
-    /// Whether the instance has this state, or it has proxies and all of them do.
+    /// Whether `has_state` holds for the instance, or else for all of its proxies (if it has any).
     pub(super) fn is(&self, has_state: impl Fn(&Service) -> bool) -> bool {
         has_state(self.instance) || (!self.proxies.is_empty() && self.proxies.iter().all(|proxy| has_state(proxy)))
     }
@@ -34,7 +34,7 @@ impl<'a> ProxiedInstance<'a> {
 }
 
 impl Service {
-    /// The service that it belongs to: for a proxy its destination, and otherwise its own.
+    /// The service that this instance belongs to: its destination if it is a proxy, and otherwise its own name.
     pub fn owner(&self) -> ServiceName {
         Proxy::destination_of(self).map_or_else(|| self.name.clone(), ServiceName::from)
     }
@@ -44,7 +44,7 @@ impl Service {
     }
 }
 
-/// The instance on its node that a proxy stands for.
+/// How a proxy identifies its instance on the same node.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Destination {
     /// By its folded ID.
@@ -62,14 +62,14 @@ impl Destination {
         }
     }
 
-    /// Each way to name an instance, the most exact first.
+    /// The `Destination` values that match an instance, the most specific first.
     fn of_instance(instance: &Service) -> [Self; 3] {
         [Self::Id(folded(&instance.id).into_owned()), Self::Port(instance.port), Self::Any]
     }
 }
 
 impl Store {
-    /// The instance that a proxy stands for. Any other row, and a proxy whose instance is absent, stands for itself.
+    /// The instance behind a proxy. Returns `row` itself if it is not a proxy, or if that instance is absent.
     pub fn instance_behind<'a>(&'a self, row: &'a Arc<Service>) -> &'a Arc<Service> {
         let Some(destination) = Proxy::destination_of(row) else { return row };
         let is_of_destination = |instance: &&Arc<Service>| folded(&instance.name) == folded(&destination);
@@ -83,14 +83,14 @@ impl Store {
         instance.unwrap_or(row)
     }
 
-    /// The instances of the service with this folded name. The name under which proxies are registered has none.
+    /// The instances of the service with this folded name, with their proxies. A proxy's own service name yields none.
     pub(crate) fn proxied_instances<'a>(&'a self, name: &'a str) -> impl Iterator<Item = ProxiedInstance<'a>> {
         let all_proxies = move || self.services.in_mesh(name).filter(|row| row.is_proxy());
         let has_proxies = all_proxies().next().is_some();
         let mut instances = self.services.of_name(name).filter(|row| !row.is_proxy()).peekable();
         let lone_proxies = instances.peek().is_none().then(all_proxies).into_iter().flatten();
 
-        // The settings of a proxy are text, so those on one node are decoded once.
+        // Decoding a proxy's JSON is slow, so the proxies of each node are decoded only once.
         let mut node = None;
         let mut on_node = BTreeMap::<_, Vec<_>>::new();
         let paired = instances.map(move |instance| {

@@ -31,7 +31,7 @@ impl<'a> NodeRange<'a> {
         Self { start: node, end: Bound::Included(node) }
     }
 
-    /// Whether a name that is not below the start is in the range.
+    /// Whether `node` lies before the range's end. The start is not checked.
     pub(super) fn reaches(self, node: &str) -> bool {
         match self.end {
             Bound::Included(end) => node <= end,
@@ -55,7 +55,7 @@ impl std::fmt::Debug for NodeVersions {
 }
 
 impl Store {
-    /// See [`NodeVersions`]. Costs O(1).
+    /// A snapshot of the nodes' indexes, for a later `changed_nodes`. Costs O(1).
     pub fn node_versions(&self) -> NodeVersions {
         NodeVersions { rows: self.nodes.rows().clone(), restored: self.restored }
     }

@@ -42,8 +42,8 @@ impl Store {
         self.checks_of(node).filter(|check| check.is_removal_request() && check.output.is_empty())
     }
 
-    /// The index of the latest change that the agent of this node must read: such a request, or a write of an instance
-    /// whose tags the catalog owns. Without gossip, only a later change of the node shows a copy of the agent.
+    /// The index of the last change that this node's agent must read: a removal request, a write of an instance with
+    /// tag override, or, without gossip, a change of the node, which is the only sign of a duplicate agent.
     pub fn last_change_for_agent(&self, node: &str) -> Option<Index> {
         let requests = self.removal_requests(node).map(|check| check.modify_index);
         let instances = self.services_of(node).filter(|service| service.enable_tag_override);

@@ -9,15 +9,15 @@ use crate::replication::{Intermediate, Replication, ReplicationCommand, Roots, S
 use bytes::Bytes;
 use std::sync::Arc;
 
-/// Maximum number of intermediates. The earlier ones verify agents' certificates until those are renewed.
+/// Maximum number of intermediate CAs that are kept. Older ones verify agents' certificates until those are renewed.
 const INTERMEDIATES_MAX: usize = 4;
 
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct Secondary {
     pub(super) replication: Option<Arc<Replication>>,
-    /// The newest last. They outlive replication, since the datacenter has no key for its root.
+    /// The intermediate CAs, newest last. They stay when replication stops, since the datacenter lacks its root's key.
     pub(super) intermediates: Vec<Intermediate>,
-    /// The last change of either.
+    /// The index of the last change to `replication` or `intermediates`.
     pub(super) index: Index,
 }
 
@@ -31,7 +31,7 @@ fn drop_keys(intermediates: &mut [Intermediate]) {
     }
 }
 impl Store {
-    /// Present if this datacenter copies a primary.
+    /// The replication state, if this datacenter is a secondary.
     pub fn replication(&self) -> Option<&Replication> {
         self.secondary.replication.as_deref()
     }
@@ -104,7 +104,7 @@ impl Store {
                 Some(current)
             }
             (ReplicationCommand::Stop, Some(current)) => {
-                // Otherwise anyone could request a bootstrap token, although copied management tokens exist.
+                // Mark ACLs as bootstrapped, or anyone could get a bootstrap token although management tokens exist.
                 if current.version.is_some() && self.acl.is_founded() && self.acl.bootstrapped == Index(0) {
                     self.acl.bootstrapped = change.index;
                 }
@@ -140,7 +140,7 @@ impl Store {
         self.acl_changed(change);
     }
 
-    /// The primary has checked the entries against each other.
+    /// Writes or deletes a config entry without validation, which the cluster that it comes from has done.
     pub(super) fn copy_entry(&mut self, kind: Kind, name: &str, entry: Option<&Arc<ConfigEntry>>, change: &mut Change) {
         self.mesh.entries.set(kind, name, entry.cloned(), change.index);
         self.entry_changed(kind, name, change);

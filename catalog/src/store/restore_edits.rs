@@ -1,5 +1,5 @@
-//! Plans the restore of a cluster's own data. Live state is no data: held locks, denials, the results of checks and the
-//! nodes of agents and syncs stay as they are today.
+//! Plans the restore of a cluster's own backup. Live state is not restored: held locks, deny intentions, check results,
+//! and the nodes of agents and catalog syncs keep their current values.
 //!
 //! Only the resulting edits enter the log, so these rules can change without a feature level.
 
@@ -16,7 +16,7 @@ use std::sync::Arc;
 /// The keys to which a restore is limited.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Folder {
-    /// See [`is_in_folder`].
+    /// The folder's key prefix. See [`is_in_folder`].
     pub name: String,
     /// Whether the keys that the backup lacks are deleted.
     pub prunes: bool,
@@ -26,11 +26,11 @@ pub struct Folder {
 #[derive(Debug, Default)]
 pub struct RestoreEdits {
     pub edits: Vec<Edit>,
-    /// Today's denials that the backup lacks, each as `source => destination`.
+    /// The current deny intentions that the backup lacks and the restore keeps, each as `source => destination`.
     pub kept_denials: Vec<String>,
-    /// The backup's intentions that would override one of those.
+    /// The backup's intentions that are not restored, because they would override one of `kept_denials`.
     pub omitted_intentions: Vec<String>,
-    /// The nodes that a sync owns, if their instances differ.
+    /// The nodes whose instances differ from the backup's, but are not restored because a catalog sync owns them.
     pub synced_nodes: BTreeSet<String>,
 }
 
@@ -46,7 +46,7 @@ impl Intention<'_> {
         self.source.action == action || self.source.permissions.iter().any(|permission| permission.action == action)
     }
 
-    /// Whether it allows a call about which that denial decides without it.
+    /// Whether this intention allows a connection that `denial` matches, and takes precedence over it.
     fn overrides(self, denial: Self) -> bool {
         let overlap = |one: &str, other: &str| one == WILDCARD || other == WILDCARD || one.eq_ignore_ascii_case(other);
         self.has_action("allow")
@@ -55,7 +55,7 @@ impl Intention<'_> {
             && overlap(&self.source.name, &denial.source.name)
     }
 
-    /// The version of it that this store has.
+    /// The intention in `store` that has the same source and destination.
     fn version_in(self, store: &Store) -> Option<&Arc<Source>> {
         let sources = &store.config_entries().service_intentions(self.destination)?.sources;
         sources.iter().find(|source| is_same_source(source, self.source))
@@ -99,7 +99,7 @@ impl Store {
             planner.plan.edits.push(Edit::DropStoppedBridge);
         }
 
-        // These may take several entries, between which callers see the catalog. So the removals come last.
+        // These edits may span several log entries, and callers see the states in between, so removals come last.
         planner.plan_keys(None);
         planner.plan_additions();
         planner.plan_removals();
@@ -130,19 +130,19 @@ impl<'a> Planner<'a> {
             self.plan.edits.push(edit);
         }
 
-        // A cluster that was recovered from a survivor may be behind its backup.
+        // If the cluster was recovered from one surviving server, its sequence number may be behind the backup's.
         if self.backup.kv.next_number > self.today.kv.next_number {
             self.plan.edits.push(Edit::RaiseSequence(self.backup.kv.next_number));
         }
     }
 
-    /// Whether a saved key lasts only as long as its holders. No session would ever delete it again.
+    /// Whether a key in the backup is a semaphore, or is deleted with its session. If restored, it would leak.
     fn has_ended(&self, saved: KvEntry<'_>) -> bool {
         let holder = saved.session.and_then(|id| self.backup.session(id));
         saved.flags == SEMAPHORE_FLAGS || holder.is_some_and(|session| session.behavior == Behavior::Delete)
     }
 
-    /// A query with a session lasts as long as that.
+    /// Plans the edits of prepared queries. A current query with a session is left alone: it ends with that session.
     fn plan_queries(&mut self) {
         let mut puts = Vec::new();
         for (id, present, saved) in differences(self.today.prepared.rows(), self.backup.prepared.rows()) {
@@ -161,7 +161,7 @@ impl<'a> Planner<'a> {
 
     fn plan_entries(&mut self) {
         let rows = Vec::from_iter(differences(self.today.mesh.entries.rows(), self.backup.mesh.entries.rows()));
-        // The denials that a restore has brought back go with its undoing.
+        // When this restore undoes the previous one, the deny intentions that the previous one wrote are not kept.
         let is_undo = self.backup.highest_index() == self.today.patch.base;
         let present = rows.iter().filter_map(|(_, present, _)| *present);
         let present = present.filter(|row| !(is_undo && row.modify_index == self.today.patch.commit));
@@ -184,7 +184,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// The intentions of one destination, with which all `denials` keep their effect. `None` if it has no sources left.
+    /// Adds the current `denials` to a destination's entry, and omits what overrides them. `None` if it is left empty.
     fn with_denials(
         &mut self,
         entry: &'a ServiceIntentions,
@@ -211,7 +211,7 @@ impl<'a> Planner<'a> {
         (!entry.sources.is_empty()).then(|| Arc::new(ConfigEntry::ServiceIntentions(Box::new(entry))))
     }
 
-    /// Whether no agent, application or sync keeps the node of this name current, today or in the backup.
+    /// Whether the restore covers this node: no agent, application or sync maintains it, now or in the backup.
     fn is_restored(&self, name: &str) -> bool {
         [self.today, self.backup].iter().all(|store| store.node(name).is_none_or(|node| store.is_data(node)))
             && !self.is_synced(name)
@@ -250,7 +250,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// `has_owner`: their node or instance exists today.
+    /// Plans the edits for checks of the backup. `has_owner` says whether their node or instance exists now.
     fn plan_checks(&mut self, saved: &[Arc<Check>], has_owner: bool) {
         let new = Vec::from_iter(saved.iter().filter_map(|check| self.returning(check, has_owner)));
         self.plan.edits.extend(new.into_iter().map(|check| Edit::PutCheck { check, base: None }));
@@ -266,7 +266,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// A saved check as it returns, if it is missing today and does. A maintenance that has ended stays ended.
+    /// The backup's check to add, if it is missing now. Verdicts and maintenance that has ended are not restored.
     fn returning(&self, saved: &Arc<Check>, has_owner: bool) -> Option<Arc<Check>> {
         let has_ended = has_owner && saved.id.is_maintenance();
         if has_ended || saved.is_verdict() || self.today.check(&saved.node, &saved.id).is_some() {
@@ -300,7 +300,7 @@ impl<'a> Planner<'a> {
                 self.plan.edits.push(Edit::DeleteNode(node.name.clone(), today.checks.of_instance(&name, "").to_vec()));
                 continue;
             }
-            // Without a check that fails, its instance would be served.
+            // Delete only passing checks: removing a failing one would put its instance back into discovery.
             let passing = today.checks_of(&name).filter(|check| check.status == Status::Passing && !check.is_verdict());
             let added = passing.filter(|check| backup.check(&name, &check.id).is_none());
             self.plan.edits.extend(added.cloned().map(Edit::DeleteCheck));

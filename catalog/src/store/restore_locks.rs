@@ -1,5 +1,5 @@
-//! Replaces the store by a backup of the same cluster, and keeps today's sessions with their locks. Their holders still run,
-//! while those of the backup's sessions may have ended.
+//! Replaces the store by a backup of the same cluster, but keeps the current sessions and their locks. The holders of
+//! these are still running, while those of the backup's sessions may have ended.
 
 use super::Store;
 use super::apply::Change;
@@ -7,7 +7,7 @@ use super::locks::Lock;
 use crate::model::{Check, KvRow, Node, Session};
 
 impl Store {
-    /// What [`CommitKeepingLocks`](crate::RestoreCommand::CommitKeepingLocks) makes of this store.
+    /// The store as it would be after [`CommitKeepingLocks`](crate::RestoreCommand::CommitKeepingLocks) with `backup`.
     #[must_use]
     pub fn replaced_keeping_locks(&self, backup: &Self) -> Self {
         let mut store = self.clone();
@@ -25,7 +25,7 @@ impl Store {
         }
         self.delays = today.delays.clone();
 
-        // All checks come before the sessions, which the write of a check can end.
+        // Copy all checks before inserting the sessions, because writing a check can end a session.
         for session in today.sessions.iter() {
             self.copy_dependencies(session, &today, change);
         }
@@ -42,7 +42,7 @@ impl Store {
         }
     }
 
-    /// Copies today's node of a session, and the checks that it needs with their instances.
+    /// Copies a session's node, and the checks that it needs with their instances, from `today` (the replaced store).
     fn copy_dependencies(&mut self, session: &Session, today: &Self, change: &mut Change) {
         let Some(node) = today.node(&session.node) else { return };
         let key = node.name.folded();
@@ -59,7 +59,7 @@ impl Store {
         }
     }
 
-    /// Copies a key that is locked today. Any other key keeps its lock index, on which fencing relies.
+    /// Copies a key that was locked before the restore. Any other key keeps only its lock index, which fencing needs.
     fn copy_lock(&mut self, row: &KvRow, change: &mut Change) {
         let today = row.entry();
         if today.is_live() {

@@ -1,4 +1,5 @@
-//! The table of instances whose service has health settings, and the choice of those that are retained.
+//! The table of instances whose service has health settings. It decides which failing instances are *retained*, that
+//! is, stay in discovery while their service is below its minimum.
 
 use super::key::{Key, at};
 use crate::health::{Contact, Settings};
@@ -7,10 +8,10 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// Log time from an instance's failure to the end of its retention, unless monitors reach it. A node that has failed for as
-/// long is lost.
+/// How long a failing instance may stay in discovery unless monitors reach it, in ms of log time. A node that has
+/// failed for this long counts as lost.
 const RETENTION_MS: u64 = 10 * 60 * 1000;
-/// Log time from an instance's failure to the end of its protection from deregistration.
+/// How long a service's minimum can keep a failing instance from being deregistered, in ms of log time.
 const PROTECTION_MS: u64 = 24 * 3600 * 1000;
 
 /// The instances that one minimum applies to: those of a service, or their proxies.
@@ -20,7 +21,7 @@ pub(crate) struct PoolKey {
     pub(crate) of_proxies: bool,
 }
 
-/// In rising order, so that an instance has the highest state of its checks.
+/// An instance's health for retention. An instance has the highest state among its checks, so the order matters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum State {
     #[default]
@@ -38,7 +39,7 @@ pub(super) enum State {
 pub(super) struct Row {
     pub(super) pool: PoolKey,
     pub(super) state: State,
-    /// Or has [succeeded](Retention::promote) an instance that had.
+    /// Whether the instance has ever passed, or was [promoted](Retention::promote) to replace one that had.
     pub(super) has_passed: bool,
     /// The log time at which it last began to fail.
     pub(super) failed_ms: Option<u64>,
@@ -46,12 +47,12 @@ pub(super) struct Row {
     /// The monitors' verdict on its address.
     pub(super) reachability: Option<Status>,
     pub(super) is_expired: bool,
-    /// Since when it is retained.
+    /// The index since which the instance is retained; `None` if it is not.
     pub(super) retained: Option<Index>,
-    /// Follows from the checks, so it is not stored.
+    /// The evidence that the instance can serve. It is derived from the checks, so it is not stored.
     #[serde(skip)]
     pub(super) liveness: Liveness,
-    /// Follows from the history of the node's `serfHealth`, so it is not stored.
+    /// Whether the node is live, failed or lost. It is derived from the history of `serfHealth`, so it is not stored.
     #[serde(skip)]
     pub(super) node_state: NodeState,
 }
@@ -73,15 +74,15 @@ impl NodeState {
     }
 }
 
-/// The evidence that a failing instance can serve. The best is highest.
+/// The evidence that a failing instance can serve. A greater value is stronger evidence.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Liveness {
-    /// Outweighs the contact, which a failed agent no longer updates.
+    /// Whether the node's agent is alive. This ranks above `contact`, which a failed agent no longer updates.
     pub(super) has_live_node: bool,
     pub(super) contact: Contact,
 }
 
-/// The highest is retained first: by liveness, then one with a warning, a flapping one, and the latest to fail.
+/// An instance's priority for retention, highest first: by liveness, then only warning, flapping, and latest failure.
 type Rank = (Liveness, bool, bool, Option<u64>);
 
 impl Row {
@@ -90,7 +91,7 @@ impl Row {
         self.has_passed && matches!(self.state, State::Warning | State::Critical)
     }
 
-    /// `None` if it cannot be retained.
+    /// The instance's priority for retention; `None` if it cannot be retained.
     fn rank(&self) -> Option<Rank> {
         let is_eligible =
             self.may_serve() && self.reachability.map_or(!self.is_expired, |status| status == Status::Passing);
@@ -104,7 +105,7 @@ impl Row {
         !self.has_passed && is_failing && is_reachable && self.liveness.has_live_node
     }
 
-    /// Whether nothing shows that it is gone for good, at this log time.
+    /// Whether the instance may still recover: it failed recently, and is neither closed nor unreachable.
     pub(super) fn may_return(&self, now_ms: u64) -> bool {
         let is_recent = self.failed_ms.is_none_or(|ms| now_ms.saturating_sub(ms) < PROTECTION_MS);
         self.state != State::Closed && self.reachability != Some(Status::Critical) && is_recent
@@ -114,14 +115,14 @@ impl Row {
         matches!(self.state, State::Departed(_))
     }
 
-    /// Whether its machine is probably gone for good, so that a percentage ignores it.
+    /// Whether the instance's machine is probably gone for good, so that a percentage minimum does not count it.
     pub(super) fn is_lost(&self) -> bool {
         self.node_state == NodeState::Lost
             && self.state < State::Maintenance
             && self.reachability != Some(Status::Passing)
     }
 
-    /// The next log time at which it changes by itself. An instance fails no later than its node.
+    /// The log time at which the row expires, or else at which its node counts as lost, which is never earlier.
     fn expiry_ms(&self) -> Option<u64> {
         let start_ms = match self.state {
             State::Departed(ms) => Some(ms),
@@ -141,7 +142,7 @@ pub(crate) struct Pool {
     rows: usize,
     /// The number of instances that are not in maintenance.
     active: usize,
-    /// How many of them are lost.
+    /// The number of active instances whose machine is probably gone for good.
     lost: usize,
     passing: usize,
     /// The instances that could be retained, but are not.
@@ -151,7 +152,7 @@ pub(crate) struct Pool {
 }
 
 impl Pool {
-    /// By node and ID.
+    /// The folded node name and ID of each retained instance.
     pub(crate) fn retained(&self) -> impl ExactSizeIterator<Item = &[Arc<str>; 2]> {
         self.retained.iter().map(|(_, key)| &key.0)
     }
@@ -159,9 +160,9 @@ impl Pool {
 
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Retention {
-    /// By folded service name.
+    /// The health settings, by folded service name.
     pub(crate) settings: OrdMap<Arc<str>, Settings>,
-    /// By node and ID. The next two fields follow from it.
+    /// The instances, by folded node name and ID. `pools` and `expiries` are derived from them.
     pub(super) rows: OrdMap<Key<2>, Row>,
     pub(crate) pools: OrdMap<PoolKey, Pool>,
     expiries: OrdSet<(u64, Key<2>)>,
@@ -253,7 +254,7 @@ impl Retention {
         Some(key)
     }
 
-    /// The log time from which the best retained instance of a pool counts its retention, unless that has ended.
+    /// The log time at which a pool's outage began, going by its best retained instance; `None` if retention is over.
     pub(super) fn outage_start(&self, pool: &PoolKey, now_ms: u64) -> Option<u64> {
         let row = self.rows.get(&self.pools.get(pool)?.retained.get_max()?.1)?;
         if row.reachability.is_some() {
@@ -262,8 +263,9 @@ impl Retention {
         row.failed_ms.filter(|ms| now_ms.saturating_sub(*ms) < RETENTION_MS)
     }
 
-    /// While no instance of a balanced pool passes, makes a new one eligible if the pool has too few or worse ones. An instance
-    /// that is deployed during an outage cannot pass. It inherits the outage's start, so deploys do not prolong retention.
+    /// Makes an instance that has never passed eligible for retention, if none in the pool passes and the retained ones
+    /// are too few or worse. An instance deployed during an outage cannot pass. It inherits the outage's start, so
+    /// deploys do not prolong retention. Call this after `rebalance`.
     pub(super) fn promote(&mut self, pool: &PoolKey, outage_start_ms: u64) -> Option<()> {
         let needed = self.shortfall(pool);
         let Pool { retained, newcomers, .. } = self.pools.get(pool).filter(|pool| pool.passing == 0)?;
@@ -276,7 +278,7 @@ impl Retention {
         Some(())
     }
 
-    /// The numbers of passing instances, and of all that the minimum counts, among those of a pool.
+    /// Among the `instances` that belong to `pool`: how many pass, and how many the minimum applies to.
     pub(crate) fn count<'a>(
         &self,
         pool: &PoolKey,
@@ -311,7 +313,7 @@ impl Retention {
         (takes_verdicts || row.state == State::Passing).then_some((row.reachability, takes_verdicts))
     }
 
-    /// Moves the times to those of another log.
+    /// Converts the rows' times with `shift`, from one log's clock to another's.
     pub(super) fn carry_over(&mut self, shift: impl Fn(u64) -> u64) {
         for (key, row) in self.rows.clone() {
             let state = if let State::Departed(ms) = row.state { State::Departed(shift(ms)) } else { row.state };

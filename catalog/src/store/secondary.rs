@@ -3,10 +3,10 @@
 use imbl::OrdMap;
 use std::net::IpAddr;
 
-/// Each row has an entry of its own, so that thousands may share a value of the column `C`.
+/// A secondary index on the column `C`. Each row has its own entry, so thousands of rows may share one value.
 #[derive(Clone, PartialEq)]
 pub(super) struct SecondaryIndex<C: Ord + Copy, K: Ord + Clone, V: Clone>(
-    /// The key `None` only begins a range.
+    /// The rows by column value and primary key. The key `None` is used only as the lower bound of a range.
     OrdMap<(C, Option<K>), V>,
 );
 
@@ -16,7 +16,7 @@ impl<C: Ord + Copy, K: Ord + Clone, V: Clone> Default for SecondaryIndex<C, K, V
     }
 }
 
-/// The indexed form of an address. A host name has none.
+/// Parses an IP address into its canonical form for the index; `None` for a host name.
 pub(super) fn parse_ip(address: &str) -> Option<IpAddr> {
     address.parse().ok().as_ref().map(IpAddr::to_canonical)
 }
@@ -34,7 +34,7 @@ impl<C: Ord + Copy, K: Ord + Clone, V: Clone> SecondaryIndex<C, K, V> {
         }
     }
 
-    /// In the order of their keys.
+    /// The rows that have this value in the column, in key order.
     pub(super) fn get(&self, value: C) -> impl Iterator<Item = (&K, &V)> {
         let entries = self.0.range((value, None)..).take_while(move |((at, _), _)| *at == value);
         entries.filter_map(|((_, key), row)| Some((key.as_ref()?, row)))

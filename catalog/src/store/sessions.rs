@@ -36,7 +36,7 @@ impl Sessions {
         self.rows.len()
     }
 
-    /// How many have a time to live.
+    /// The number of sessions that have a TTL.
     pub(crate) fn count_with_ttl(&self) -> usize {
         self.by_due.len()
     }

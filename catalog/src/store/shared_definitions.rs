@@ -1,6 +1,6 @@
-//! Applies registrations to the shared node as an agent would, and removes the dead instances whose place they take.
+//! Applies registrations to the shared node as an agent would, and removes the dead instances that they replace.
 //!
-//! The catalog's rows change after a registration, so a table has what the application has last defined.
+//! Catalog rows can change after a registration, so a separate table records what each application last registered.
 
 use super::apply::Change;
 use super::{Refusal, Store, Watch, mix_encoded};
@@ -12,26 +12,26 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A program listens before it registers, so the check of its predecessor can pass again for this long before that.
+/// Maximum time in ms between a program's listening and its registration. Its predecessor's check can pass meanwhile.
 const START_MS_MAX: u64 = 30_000;
 
-/// By the instance's folded ID. An instance from a backup or an earlier feature level has none.
+/// The last registration of each shared instance, by folded ID. Instances from a backup or an earlier level have none.
 pub(super) type SharedDefinitions = OrdMap<Arc<str>, Arc<SharedDefinition>>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SharedDefinition {
     /// The digest of the instance as it was registered.
     digest: u64,
-    /// By folded ID.
+    /// The checks that the application has defined, by folded ID.
     checks: BTreeMap<Arc<str>, DefinedCheck>,
-    /// The last failure that the application has outlived by registering again, in ms since 1970.
+    /// The Unix time in ms of the last check failure after which the instance registered again, and so was still alive.
     survived_ms: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct DefinedCheck {
     digest: u64,
-    /// False if it was registered separately.
+    /// Whether the check came with the instance's registration, rather than separately.
     is_embedded: bool,
 }
 
@@ -48,7 +48,7 @@ impl SharedDefinition {
         self.checks.insert(check.id.folded(), DefinedCheck { digest: digest(check), is_embedded });
     }
 
-    /// Whether a registration, which removes the `replaced` checks, changes nothing of it.
+    /// Whether a registration, which removes the `replaced` checks, is the same as this recorded one.
     fn is_repeated_by(&self, instance: &Service, checks: &[Check], replaced: &[Arc<str>]) -> bool {
         let is_known =
             |check: &Check| self.checks.get(&check.id.folded()).is_some_and(|old| old.digest == digest(check));
@@ -99,7 +99,7 @@ impl Store {
         Ok(())
     }
 
-    /// A check that is registered by itself.
+    /// Registers a check separately from its instance.
     pub(super) fn define_check(
         &mut self,
         instance: &Service,
@@ -122,7 +122,7 @@ impl Store {
         Ok(())
     }
 
-    /// Without the checks that were removed since.
+    /// The recorded registration of the instance with this folded ID, without the checks that were removed since.
     fn definition_of(&self, id: &str) -> Option<SharedDefinition> {
         let mut definition = SharedDefinition::clone(self.shared_definitions.get(id)?);
         definition.checks.retain(|check, _| self.check(SHARED_NODE, check).is_some());
@@ -132,12 +132,12 @@ impl Store {
     fn put_definition(&mut self, id: Arc<str>, definition: SharedDefinition, change: &mut Change) {
         if self.shared_definitions.get(&id).is_none_or(|old| **old != definition) {
             self.shared_definitions.insert(id, Arc::new(definition));
-            // The leader writes only what touches a watch.
+            // Touch a watch, because the leader does not write a command that touches none to the log.
             change.touch(Watch::Node(SHARED_NODE.into()));
         }
     }
 
-    /// A check keeps its status, whatever its new definition says. The output was that of another test.
+    /// Writes an instance and its checks. A redefined check keeps its status, but not the old definition's output.
     fn put_checks(&mut self, service: Option<Service>, checks: &[Check], change: &mut Change) -> Result<(), Refusal> {
         let with_status = |check: &Check| match self.check(SHARED_NODE, &check.id) {
             Some(old) if old.plain_definition() == check.plain_definition() => check.with_result_of(old),
@@ -148,7 +148,7 @@ impl Store {
         self.register_unprotected(&Register { node: Node::shared(), skip_node_update: true, service, checks }, change)
     }
 
-    /// The folded IDs of the checks that a registration removes. At another address, only the maintenance stays.
+    /// The folded IDs of the checks that a registration removes. If the address changes, only maintenance is kept.
     fn replaced_checks(&self, instance: &Service, checks: &[Check], replacement: CheckReplacement) -> Vec<Arc<str>> {
         let has_moved = self.service(SHARED_NODE, &instance.id).is_some_and(|row| row.address != instance.address);
         let definition = self.shared_definitions.get(&instance.id.folded());
@@ -167,7 +167,7 @@ impl Store {
         self.shared_checks(&instance.id).iter().filter(is_replaced).map(|check| check.id.folded()).collect()
     }
 
-    /// The folded IDs of the other instances that have these checks. Only a failed one of the same service gives way.
+    /// The folded IDs of other instances that hold these check IDs. Fails unless each is a failed one of this service.
     fn holders_of_check_ids(&self, instance: &Service, checks: &[Check]) -> Result<Vec<Arc<str>>, Refusal> {
         let mut holders = Vec::new();
         for old in checks.iter().filter_map(|check| self.check(SHARED_NODE, &check.id)) {
@@ -183,7 +183,7 @@ impl Store {
         Ok(holders)
     }
 
-    /// The folded IDs of the dead instances at the address that this one takes. Their checks would pass again.
+    /// The folded IDs of dead instances at this instance's address and port. Their checks would pass again through it.
     fn predecessors_at_address(&self, instance: &Service) -> Vec<Arc<str>> {
         let Ok(address) = instance.address.parse() else { return Vec::new() };
         let is_there = |other: &&Arc<Service>| is_shared_node(&other.node) && other.port == instance.port;
@@ -200,7 +200,7 @@ impl Store {
         neighbours.into_iter().filter(is_dead).collect()
     }
 
-    /// When an instance that had passed has failed, if it still fails or has only just recovered.
+    /// The Unix time in ms at which a once passing instance last failed, if it still fails or has only just recovered.
     fn last_failure_ms(&self, id: &str) -> Option<u64> {
         let checks = self.shared_checks(id).iter().filter(|check| check.has_private_definition());
         // A heartbeat shows that the application itself runs, whereas any program at its address passes a test.
@@ -210,12 +210,12 @@ impl Store {
         let failure_ms = |check: &Arc<Check>| {
             let history = self.history.of(SHARED_NODE, &folded(&check.id));
             let at = history.iter().rposition(|change| change.status == Status::Critical)?;
-            // A program that has responded with an error was there all the time.
+            // An HTTP error shows that the old program was still running, so the recovery is not a successor's.
             let may_be_successor = !has_heartbeats && !history[at].output.starts_with("HTTP ");
             let is_current = history
                 .get(at + 1)
                 .is_none_or(|recovery| may_be_successor && now_ms.abs_diff(recovery.unix_ms) < START_MS_MAX);
-            // An initial status is no result of a test.
+            // Skip the initial status of a check that monitors run: it is not the result of a test.
             let mut results = history[..at].iter().skip(usize::from(check.ttl().is_none()));
             let has_passed = results.any(|change| change.status != Status::Critical);
             (is_current && has_passed).then_some(history[at].unix_ms)

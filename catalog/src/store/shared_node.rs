@@ -29,7 +29,7 @@ impl std::fmt::Debug for SharedNodeVersion {
     }
 }
 
-/// The node's rows that differ, each with its folded ID and both versions. It costs what has changed in the table.
+/// The shared node's rows that differ, each with its folded ID and both versions. Unchanged subtrees are skipped.
 fn changes<'a, V: PartialEq + Clone>(
     old: &'a OrdMap<Key<2>, V>,
     new: &'a OrdMap<Key<2>, V>,
@@ -54,7 +54,7 @@ impl SharedNodeVersion {
 }
 
 impl Store {
-    /// Costs O(1).
+    /// A snapshot of the tables that hold the shared node's rows, to compare with a later one. Costs O(1).
     pub fn shared_node_version(&self) -> SharedNodeVersion {
         if self.node(SHARED_NODE).is_none() {
             return SharedNodeVersion::default();
@@ -78,8 +78,8 @@ impl Store {
 }
 
 impl Store {
-    /// Refuses a change of the node's own row, and every check but the maintenance of an instance. One of the node would
-    /// fail all instances, and one that was read and is written back would lose its definition.
+    /// Refuses a catalog registration that changes the shared node itself, or writes any check but an instance's
+    /// maintenance. A node check would fail all instances, and a check that is written back would lose its definition.
     pub(super) fn protect_shared_node(&self, register: &Register) -> Result<(), Refusal> {
         if self.feature_level < FLEET_LEVEL || !is_shared_node(&register.node.name) {
             return Ok(());
@@ -94,7 +94,7 @@ impl Store {
         Err(Refusal::SharedNode(SharedNodeRefusal::Reserved))
     }
 
-    /// No agent would register the instances of this node again.
+    /// Whether `node` is the shared node and has instances. It must then stay: no agent would register them again.
     pub(super) fn is_shared_node_in_use(&self, node: &str) -> bool {
         self.feature_level >= FLEET_LEVEL && is_shared_node(node) && self.services_of(node).next().is_some()
     }
@@ -167,7 +167,8 @@ impl Store {
         Ok(())
     }
 
-    /// A second host must not take the ID of a live instance: the deregistration of the first would then remove it.
+    /// Refuses an instance ID that belongs to another service, or to a live instance at another address. When that
+    /// instance deregisters, it would remove the new one.
     pub(super) fn admit_instance(&self, instance: &Service) -> Result<(), SharedNodeRefusal> {
         let Some(holder) = self.service(SHARED_NODE, &instance.id) else { return Ok(()) };
         if holder.name != instance.name {
@@ -181,7 +182,7 @@ impl Store {
     }
 
     pub(super) fn has_failed_check(&self, instance: &str) -> bool {
-        // A check is critical before its first result, too.
+        // Ignore unmodified checks: a check is also critical before its first result.
         let has_failed =
             |check: &&Arc<Check>| check.status == Status::Critical && check.modify_index > check.create_index;
         self.shared_checks(instance).iter().filter(has_failed).any(|check| check.has_private_definition())
@@ -195,7 +196,7 @@ impl Store {
         taken.map_or(Ok(()), |check| Err(SharedNodeRefusal::CheckOfOtherInstance(check.id.to_string())))
     }
 
-    /// An instance at another address or port is a new one, and inherits no status.
+    /// Removes what a registration replaces: the whole instance if its address or port changes, else unlisted checks.
     fn remove_replaced(&mut self, instance: &Service, checks: &[Check], replaces_checks: bool, change: &mut Change) {
         let id = instance.id.folded();
         let has_moved = |old: &Arc<Service>| old.address != instance.address || old.port != instance.port;
@@ -209,7 +210,7 @@ impl Store {
         }
     }
 
-    /// A check with another definition is a new one.
+    /// Writes an instance and its checks. A check keeps its result only if its definition is unchanged.
     fn register_shared(
         &mut self,
         service: Option<Service>,

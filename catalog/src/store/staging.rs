@@ -27,8 +27,8 @@ use uuid::Uuid;
 /// Log time after which a restore without progress counts as abandoned.
 const ABANDONED_MS: u64 = 60 * 1000;
 
-/// How far indexes skip when a backup is ahead of this log. Its cluster went on writing after the backup, and clients
-/// bring those indexes along.
+/// The number of indexes that are skipped after restoring a backup that is ahead of this log. The backup's cluster kept
+/// writing after the backup, and its clients may send those higher indexes in blocking queries.
 const FOREIGN_INDEX_GAP: u64 = 10_000_000;
 
 /// Maximum number of predecessor clusters. All of them must fit into one gossip tag.
@@ -93,7 +93,7 @@ const fn needed_level(store: &Store) -> u32 {
 }
 
 impl Store {
-    /// This store without the state of restores and of a move: what a backup holds.
+    /// This store without the state of restores, of the bridge and of predecessor clusters, which a backup omits.
     pub fn without_staging(&self) -> Self {
         Self {
             staging: None,
@@ -106,7 +106,7 @@ impl Store {
         }
     }
 
-    /// What [`RestoreCommand::CommitAsSuccessor`] has named, the latest first.
+    /// The IDs of the clusters that this one replaced by [`RestoreCommand::CommitAsSuccessor`], the latest first.
     pub fn predecessors(&self) -> &[Uuid] {
         &self.predecessors
     }
@@ -114,7 +114,7 @@ impl Store {
     /// As [`Self::without_staging`], with the lowest feature level that its content needs. Each release derives that level by
     /// its own rules, so only a backup that states it has the same effect in all of them.
     pub fn to_backup(&self) -> Self {
-        // A restore needs no table of level 17, so they would only rule out a cluster below that.
+        // Omit the tables of level 17: a restore does not need them, and a cluster below that level would refuse them.
         let store = Self {
             journal: self.journal.without_check_results(),
             configured_tokens: ConfiguredTokens::new(),
@@ -223,9 +223,9 @@ impl Store {
         self.load_health_settings(change);
     }
 
-    /// Takes the data of a backup of this cluster, as each table's descriptor says.
+    /// Merges a backup of this cluster into the store, as each table's `in_same_cluster` prescribes.
     fn merge(&mut self, backup: &Self, id: u64, change: &mut Change) {
-        // A cluster that was recovered from a survivor may be behind its backup.
+        // If the cluster was recovered from one surviving server, its index may be behind the backup's.
         let former_lift = self.lift;
         self.lift = former_lift.max(backup.highest_index().0.saturating_sub(self.index.0));
         self.begin_history(id, former_lift, change);

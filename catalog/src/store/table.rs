@@ -25,7 +25,7 @@ pub(super) struct Table {
     pub(super) in_same_cluster: SameCluster,
 }
 
-/// What `merge` does with a table.
+/// What happens to a table when a cluster's own backup is merged into its live store.
 #[derive(Clone, Copy)]
 pub(super) enum SameCluster {
     /// The function changes the live store, given the backup.
@@ -33,7 +33,7 @@ pub(super) enum SameCluster {
     /// The rows change with those of another table, to which they belong.
     Follow,
     Keep,
-    /// The table stays, and says who is trusted. An operator knows the rows by this name.
+    /// The live table is kept, and holds credentials or ACL rules. The string names its rows in messages to operators.
     KeepTrust(&'static str),
 }
 

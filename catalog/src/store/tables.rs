@@ -276,7 +276,7 @@ pub(super) static TABLES: &[Table] = &[
         len: |store| store.conditions.rows.len(),
         encode: |store| entries(&store.conditions.rows, |out, node, row| encode(out, &(node, row))),
         decode: |store, rows| each(rows, |(node, row)| _ = store.conditions.rows.insert(node, row)),
-        // Those of a backup are outdated, and agents report theirs again.
+        // A backup's conditions are outdated, and agents report the current ones again.
         on_restore: Some(|store, _| store.conditions.rows.clear()),
         in_same_cluster: Keep,
     },
@@ -460,7 +460,7 @@ pub(super) static TABLES: &[Table] = &[
         len: |store| store.journal.check_results().len(),
         encode: |store| sequence(store.journal.check_results().into_iter()),
         decode: |store, rows| each(rows, |entry| store.journal.push(Arc::new(entry))),
-        // The table `Journal` keeps all of the live journal.
+        // The `on_restore` of the table `Journal` keeps the whole live journal, including these rows.
         on_restore: None,
         in_same_cluster: Keep,
     },
@@ -472,7 +472,7 @@ pub(super) static TABLES: &[Table] = &[
         len: |store| store.configured_tokens.len(),
         encode: |store| sequence(store.configured_tokens.clone().into_iter()),
         decode: |store, rows| each(rows, |(digest, rank)| _ = store.configured_tokens.insert(digest, rank)),
-        // The tokens are replaced, and the configured ones may be the only way in.
+        // Forget the deletions: a restore replaces all tokens, and the configured ones may be the only way to get in.
         on_restore: Some(|store, _| store.configured_tokens.clear()),
         in_same_cluster: Keep,
     },

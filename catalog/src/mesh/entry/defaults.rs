@@ -147,7 +147,7 @@ impl UpstreamConfiguration {
 }
 
 impl UpstreamConfig {
-    /// As it overrides that of a chain; zero if it is not set.
+    /// The connect timeout that overrides the discovery chain's; zero if it is not set.
     pub fn connect_timeout(&self) -> crate::mesh::TextDuration {
         crate::mesh::SignedDuration(self.connect_timeout_ms.max(0).saturating_mul(1_000_000))
     }

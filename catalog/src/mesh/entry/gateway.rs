@@ -49,7 +49,7 @@ document! {
     /// A service behind a listener, or all (`*`).
     IngressService {
         name: String = "Name",
-        /// Go's client tells `null` from an empty list.
+        /// The service's host names. This is an `Option` because Go's client distinguishes `null` from `[]`.
         hosts: Option<Vec<String>> = "Hosts",
         tls: Option<IngressServiceTls> = "TLS" omitempty,
         request_headers: Option<HeaderModifiers> = "RequestHeaders" omitempty,
@@ -121,7 +121,7 @@ impl IngressGateway {
         self.listeners.iter().flat_map(|listener| listener.services.iter().map(move |service| (listener, service)))
     }
 
-    /// The `Hosts` of all listeners, without ports. `None` if no listener shows the gateway's own certificate.
+    /// The `Hosts` of all listeners, without ports, for the gateway's certificate. `None` if no listener enables TLS.
     pub fn certificate_hosts(&self) -> Option<BTreeSet<String>> {
         let mut settings = self.listeners.iter().flat_map(|listener| &listener.tls).chain([&self.tls]);
         let hosts =
@@ -173,7 +173,7 @@ impl IngressGateway {
         Ok(())
     }
 
-    /// A cluster name is inherited downwards, and a certificate needs one.
+    /// Checks that each SDS certificate has a cluster name, its own or one inherited from the listener or the gateway.
     fn validate_sds(&self, listener: &IngressListener, service: &IngressService) -> Result<(), Invalid> {
         let set = |sds: Option<&SdsSource>| {
             sds.map_or((false, false), |sds| (!sds.cluster_name.is_empty(), !sds.cert_resource.is_empty()))

@@ -15,7 +15,7 @@ const SOURCES_MAX: usize = 10_000;
 const SOURCE_TYPE: &str = "consul";
 
 document! {
-    /// Which services may connect to the one that it is named after, or to any (`*`).
+    /// The intentions of one destination service, or of all (`*`): which sources may connect to it.
     ServiceIntentions {
         name: String = "Name",
         /// By precedence, the highest first. Versions of an entry share the sources that have not changed.
@@ -80,7 +80,7 @@ impl ServiceIntentions {
         self.sources.iter().any(|source| !source.permissions.is_empty())
     }
 
-    /// Drops the IDs and times of sources, as each write that does not go by ID does.
+    /// Clears the legacy IDs, times and metadata of all sources. Writes that do not address an intention by ID do this.
     pub fn forget_ids(&mut self) {
         for source in self.sources.iter_mut().filter(|source| source.has_legacy_fields()).map(Arc::make_mut) {
             (source.legacy_id, source.legacy_create_time, source.legacy_update_time) = Default::default();
@@ -106,19 +106,19 @@ impl ServiceIntentions {
         self.sources.sort_by_key(|source| Reverse(source.precedence));
     }
 
-    /// The weight of what it has beside its sources.
+    /// The read cost (`cost::weight`) of the entry's fields other than `sources`.
     pub(super) fn head_weight(&self) -> usize {
         weight(&(&self.name, &self.meta, &self.jwt))
     }
 
-    /// What these sources add to its [weight](super::ConfigEntry::weight). A read repeats the head for each.
+    /// What `sources` add to the entry's [read cost](super::ConfigEntry::weight). Each one also repeats `head_weight`.
     pub(in crate::mesh) fn weight_of(&self, sources: &[Arc<Source>]) -> usize {
         let repeated = sources.len().saturating_mul(ROW_WEIGHT + self.head_weight());
         sources.iter().map(weight).fold(repeated, usize::saturating_add)
     }
 
-    /// The sources that it has removed from an earlier version, and those that it has added. Only shared ones count as
-    /// unchanged. `None` if anything else has changed.
+    /// The sources that were removed since the version `old`, and those that were added. A source counts as unchanged
+    /// only if both versions share its `Arc`. `None` if any other field has changed.
     pub(in crate::mesh) fn changes_since<'a>(&'a self, old: &'a Self) -> Option<[&'a [Arc<Source>]; 2]> {
         if (&self.name, &self.jwt, &self.meta) != (&old.name, &old.jwt, &old.meta) {
             return None;
@@ -131,7 +131,7 @@ impl ServiceIntentions {
         Some(rests.map(|rest| &rest[..rest.len() - shared_end]))
     }
 
-    /// As [`Self::validate`], and much quicker if it has at most one source that a `valid` version lacks.
+    /// As [`Self::validate`], but much faster if at most one source was added since the validated version `valid`.
     pub(in crate::mesh) fn validate_after(&self, valid: Option<&Self>) -> Result<(), Invalid> {
         let is_valid = |added: &Arc<Source>| {
             let twins = self.sources.iter().filter(|source| source.name == added.name && source.peer == added.peer);

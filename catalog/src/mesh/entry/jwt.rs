@@ -1,4 +1,4 @@
-//! `jwt-provider`. It is validated and stored; proxies deny what would need it.
+//! `jwt-provider`. It is only validated and stored: proxies deny the requests that would need a JWT check.
 
 use crate::mesh::document::count_set;
 use crate::mesh::{Invalid, Meta, Named, NanoDuration};

@@ -44,7 +44,7 @@ use std::fmt;
 /// Maximum nesting of the objects and lists of an entry.
 const DEPTH_MAX: usize = 32;
 
-/// The weight of the keys and indexes that a read adds to a source, or to a service of a gateway.
+/// Fixed read cost, in bytes, of the keys and indexes in each row for an intention or a gateway's service.
 const ROW_WEIGHT: usize = 128;
 
 macro_rules! kinds {
@@ -81,7 +81,7 @@ macro_rules! kinds {
                 }
             }
 
-            /// Unique within its kind, regardless of case.
+            /// The entry's name, which is unique within its kind, ignoring case.
             pub fn name(&self) -> &str {
                 match self {
                     $(Self::$kind(entry) => &entry.name,)*
@@ -236,7 +236,7 @@ impl ConfigEntry {
         additions::restore(self.kind(), self.meta(), &stored).unwrap_or(stored)
     }
 
-    /// Must be idempotent, as stored entries pass through it again.
+    /// Fills in defaults and canonical spellings. It must be idempotent, since stored entries are normalized again.
     fn normalize(&mut self) {
         match self {
             Self::ApiGateway(entry) => entry.normalize(),
@@ -288,7 +288,7 @@ impl ConfigEntry {
         }
     }
 
-    /// The cost of reading it. Intentions and the services of gateways are read as rows that repeat parts of their entry.
+    /// The estimated cost of reading the entry, in bytes. Each intention or gateway service repeats parts of the entry.
     pub(super) fn weight(&self) -> usize {
         let (rows, repeated) = match self {
             Self::ServiceIntentions(entry) => return entry.head_weight() + entry.weight_of(&entry.sources),
@@ -303,7 +303,7 @@ impl ConfigEntry {
         if let Self::ServiceIntentions(entry) = self { Some(entry) } else { None }
     }
 
-    /// The services that its writer must be able to read, because its chain reveals them.
+    /// The services that the entry's writer must be allowed to read, because the discovery chain reveals them.
     pub fn revealed_services(&self) -> BTreeSet<&str> {
         let is_routing = matches!(self.kind(), Kind::ServiceResolver | Kind::ServiceRouter | Kind::ServiceSplitter);
         if is_routing { self.destinations() } else { BTreeSet::new() }
@@ -348,7 +348,7 @@ fn key_problem(unknown: &UnknownKey<'_>) -> Option<String> {
     }
 }
 
-/// Without the content, which may include a private key.
+/// Shows only the kind and the name, because the content may include a private key.
 impl fmt::Debug for ConfigEntry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.kind(), self.name())
@@ -365,7 +365,7 @@ impl Serialize for ConfigEntry {
     }
 }
 
-/// Unknown keys are ignored in JSON, which a newer server may have sent, and refused in what was stored.
+/// Ignores unknown keys in JSON, which a newer server may have sent, but refuses them in the log and in snapshots.
 impl<'de> Deserialize<'de> for ConfigEntry {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         if deserializer.is_human_readable() {

@@ -11,7 +11,7 @@ document! {
         default_subset: String = "DefaultSubset" omitempty,
         subsets: BTreeMap<String, Subset> = "Subsets" omitempty,
         redirect: Option<TargetReference> = "Redirect" omitempty,
-        /// By subset, or `*` for any.
+        /// The failover for each subset, or for `*` (any subset).
         failover: BTreeMap<String, ResolverFailover> = "Failover" omitempty,
         prioritize_by_locality: Option<LocalityPriority> = "PrioritizeByLocality" omitempty,
         connect_timeout: TextDuration = "ConnectTimeout" omitempty,
@@ -26,7 +26,7 @@ document! {
         only_passing: bool = "OnlyPassing" omitempty,
     }
 
-    /// Another target. Empty fields keep their values.
+    /// The target of a redirect or a failover. Empty fields are inherited from the original target.
     TargetReference {
         service: String = "Service" omitempty,
         service_subset: String = "ServiceSubset" omitempty,
@@ -124,7 +124,7 @@ impl ServiceResolver {
         self.load_balancer.as_ref().map_or(Ok(()), LoadBalancer::validate)
     }
 
-    /// Only its own subsets are known here; the compiler checks those of other services.
+    /// Whether `subset` may exist. Only this resolver's own subsets are known here; the compiler checks the others.
     fn may_have(&self, service: &str, subset: &str) -> bool {
         subset.is_empty() || or(service, &self.name) != self.name || self.subsets.contains_key(subset)
     }

@@ -14,9 +14,9 @@ document! {
 
     /// One rule of a router.
     Route {
-        /// Absent: every request.
+        /// The requests that take this route; `None` matches every request.
         matcher: Option<RouteMatch> = "Match" omitempty,
-        /// Absent: the service itself.
+        /// Where the requests go; `None` means the router's own service.
         destination: Option<RouteDestination> = "Destination" omitempty,
     }
 
@@ -133,7 +133,7 @@ impl ServiceRouter {
 }
 
 impl Route {
-    /// Whether no request is left for the later routes.
+    /// Whether the route matches every request, so that later routes are unreachable.
     pub(crate) fn matches_all(&self) -> bool {
         self.http().is_none_or(|http| {
             let has_any_path = http.path_exact.is_empty()

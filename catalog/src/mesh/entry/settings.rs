@@ -78,7 +78,7 @@ document! {
     }
 }
 
-/// From the oldest to the newest, after the one that leaves the choice to the proxy.
+/// `TLS_AUTO`, which leaves the choice to the proxy, and then the TLS versions from oldest to newest.
 const TLS_VERSIONS: [&str; 5] = ["TLS_AUTO", "TLSv1_0", "TLSv1_1", "TLSv1_2", "TLSv1_3"];
 
 /// The cipher suites that Envoy supports, by their IANA names.
