@@ -45,9 +45,9 @@ pub(crate) struct PartialAnswer<'a> {
     pub(crate) answer: Answer,
     /// Whether any of its rows may be out of date.
     pub(crate) stale: bool,
-    /// Whether aliases with large answers stay unresolved, so that the calling thread is not held up.
+    /// Whether aliases with large answers stay unresolved, so that they do not block the calling thread.
     defers_large: bool,
-    /// Whether one has.
+    /// Whether an alias was left unresolved because its answer is large.
     pub(crate) has_large_alias: bool,
 }
 
@@ -101,7 +101,7 @@ impl<'a> PartialAnswer<'a> {
         while !self.is_complete() {
             for (alias, section) in std::mem::take(&mut self.aliases) {
                 let named = alias.key.load_named(source).unwrap_or(Loaded::Missing);
-                // Whether a query fails over is a large question itself.
+                // Test the size first: deciding whether a prepared query fails over also visits all its instances.
                 let named = self.defer_large(&alias.key, source, named);
                 match self.defer_large(&alias.key, source, alias.key.fail_over(source, self.settings, named)) {
                     Loaded::Rows(rows) => self.resolve(&alias, section, source, Some(rows)),

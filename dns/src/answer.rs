@@ -20,7 +20,7 @@ use std::sync::OnceLock;
 /// Maximum number of CNAMEs that are followed in a row, all into our own domain, as Consul does.
 const CNAME_DEPTH_MAX: u8 = 3;
 
-/// Maximum number of records that follow a CNAME, for a client without EDNS.
+/// Maximum number of records that are added for a CNAME's target, if the client does not use EDNS.
 pub(crate) const FOLLOWED_MAX: usize = 5;
 
 /// The sections of an answer, before they are fitted to a transport.
@@ -54,8 +54,8 @@ impl Answer {
         }
     }
 
-    /// A final CNAME says that its target has no such record (RFC 2308 §2.2). For a target in the domain, that gets the TTL
-    /// of negative answers.
+    /// If the answer ends in a CNAME into our domain, caps its TTL at that of negative answers. Such a CNAME means that
+    /// its target has no record of the queried type (RFC 2308 §2.2).
     pub(crate) fn limit_final_alias(&mut self, settings: &Settings) {
         if let Some(Record { data: RData::CNAME(target), ttl, .. }) = self.answers.last_mut()
             && Asked::parse(target, RecordType::A, settings).subject != Subject::Outside
@@ -85,9 +85,9 @@ pub(crate) struct Context<'a> {
     pub(crate) query_type: RecordType,
     /// The named port that was asked for.
     pub(crate) port: Option<&'a str>,
-    /// Set if the name has that form.
+    /// Set if the queried name has the form `_<port>._tcp.<service>`.
     pub(crate) port_form: Option<service::PortForm<'a>>,
-    /// Where the instances for this question are kept, if they are.
+    /// The cache cell for the instances that this question selects; `None` if they are not cached.
     pub(crate) pool: Option<&'a OnceLock<Option<Pool>>>,
     /// Whether a name with a large answer is added to `aliases` although `rows` covers it.
     pub(crate) defers_large: bool,
@@ -159,7 +159,7 @@ impl<'a> Context<'a> {
             (Subject::Outside, _) => Answer::empty(ResponseCode::Refused, false),
             (Subject::Reverse(address), _) => reverse::reverse(self, *address),
             (Subject::Bad, _) if is_arpa(self.owner) => self.nx_domain(),
-            // Below the domain, they would claim a zone of its own.
+            // SOA and NS records for a name below the domain would claim that it is a zone of its own.
             (_, RecordType::SOA | RecordType::NS) if self.owner != self.domain => self.no_data(),
             (_, RecordType::SOA) => authority::soa(self, rng),
             (_, RecordType::NS) => authority::name_servers(self, rng),
@@ -187,7 +187,7 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// As in Consul, every name exists.
+    /// Answers `<service>.virtual`. As in Consul, an unknown service gets NOERROR rather than NXDOMAIN.
     fn virtual_address(&self, service: &str, asked: &Asked) -> Answer {
         let address = self.rows.virtual_address(service);
         let address = if asked.elsewhere.is_none() { address } else { None };

@@ -6,7 +6,7 @@ use hickory_proto::rr::{Name, RecordType};
 use lictor_catalog::Store;
 use lictor_catalog::store::Scope;
 
-/// A source that has it all, at second 1000.
+/// A `Source` that serves the whole catalog from one store. Its clock stays at Unix time 1000.
 pub struct Whole(pub Store);
 
 impl Source for Whole {
@@ -25,7 +25,7 @@ impl Source for Whole {
     }
 }
 
-/// With a size, the client speaks EDNS. `None` if the name is invalid.
+/// Builds a query. `size` is the EDNS payload size; `None` omits EDNS. Returns `None` if the name is invalid.
 pub fn query(name: &str, kind: RecordType, size: Option<u16>) -> Option<Message> {
     let mut message = Message::new(7, MessageType::Query, OpCode::Query);
     message.metadata.recursion_desired = true;

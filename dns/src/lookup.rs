@@ -13,9 +13,9 @@ use lictor_catalog::store::Scope;
 /// What the reply cache must know about a response.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Basis {
-    /// Whether it depends on the rows of other names or datacenters.
+    /// Whether the response depends on the rows of other names or datacenters, and so cannot be cached.
     pub(crate) has_aliases: bool,
-    /// See [`Key::is_down`].
+    /// Whether the service has no healthy instance, or the prepared query fails over. See [`Key::is_down`].
     pub(crate) is_down: bool,
 }
 
@@ -29,12 +29,12 @@ pub(crate) struct Lookup<'a, S> {
 /// The result of [`Lookup::fetch`].
 pub(crate) struct Fetched<H> {
     rows: Result<Option<H>, Unavailable>,
-    /// A [moment](Source::moment) before the fetch.
+    /// The source's [clock](Source::moment) just before the fetch began.
     began: u64,
 }
 
 impl<S: Source> Lookup<'_, S> {
-    /// Writes the reply unless it must wait. With `slots`, a large answer waits too, so that it leaves the calling thread.
+    /// Writes the reply, or returns what it must wait for. With `slots`, a large answer waits for a blocking thread.
     pub(crate) fn respond(
         &self,
         question: &mut Question,
@@ -153,14 +153,14 @@ impl<S: Source> Lookup<'_, S> {
         self.key.visible(self.source, rows).is_large(&self.key.scope)
     }
 
-    /// The rows of another datacenter have none.
+    /// The version of `rows` for the answer cache; `None` for rows of another datacenter.
     fn version(&self, rows: &S::Held) -> Option<u64> {
         if self.key.datacenter.is_some() { None } else { self.source.scope_version(rows, &self.key.scope) }
     }
 
     pub(crate) fn assign_slots(&self, question: &mut Question, slots: &Slots, rows: &S::Held, is_large: bool) {
         let Self { key, settings, source } = *self;
-        // A prepared query has no pool, and counting its instances would render its template again.
+        // Cache a prepared query only if it is large: it has no `Pool`, and counting its instances renders it again.
         if (key.may_fail_over() && !is_large)
             || !key.visible(source, rows).has_instances(&key.scope, slot::INSTANCES_MIN)
         {

@@ -44,9 +44,9 @@ pub enum Transport {
 #[derive(Clone, Copy, Debug)]
 pub struct Client {
     pub transport: Transport,
-    /// Absent where it is not known.
+    /// The client's IP address, if it is known.
     pub address: Option<IpAddr>,
-    /// Maximum size of the reply in bytes, unless a cookie proves the address.
+    /// The rate limiter's maximum for the reply's size, in bytes. A valid server cookie lifts it.
     pub answer_max: Option<usize>,
 }
 
@@ -107,11 +107,11 @@ pub struct Question {
     pub(crate) client: Client,
     /// Whether the rows for its answer may be out of date.
     pub(crate) stale: bool,
-    /// Set for a repeated question about a large service.
+    /// The cache slot for this question's answer. It is set if the question is repeated and its service is large.
     pub(crate) slot: Option<Arc<Slot>>,
-    /// The same for the health of the whole service.
+    /// The cache slot for whether the service is down, which all questions about the service share.
     pub(crate) scope_slot: Option<Arc<Slot>>,
-    /// The [moment](Source::moment) at which it got its slots.
+    /// The source's [clock](Source::moment) when the question was assigned its cache slots.
     pub(crate) arrival: u64,
 }
 
@@ -157,7 +157,7 @@ pub fn respond<S: Source>(
     outcome
 }
 
-/// As [`respond`] for a decoded message. With `slots`, a question with a large answer waits too.
+/// As [`respond`] for a decoded message. With `slots`, a large answer is deferred to a blocking thread.
 pub(crate) fn respond_with_basis<S: Source>(
     message: Read,
     slots: Option<&Slots>,
@@ -194,7 +194,7 @@ pub(crate) fn respond_with_basis<S: Source>(
 /// waited for until `additionals_timeout` completes.
 ///
 /// # Errors
-/// What recursors must be asked first.
+/// The `Recursion` that must be resolved before the reply can be written.
 pub async fn resolve<S: Source>(
     question: &mut Question,
     scope: Scope,
@@ -211,7 +211,7 @@ pub async fn resolve<S: Source>(
 /// Writes the reply to a question once its rows have been fetched, or the fetch has failed.
 ///
 /// # Errors
-/// What recursors must be asked first.
+/// The `Recursion` that must be resolved before the reply can be written.
 pub(crate) fn finish(
     question: &Question,
     store: Result<&Store, Unavailable>,

@@ -43,7 +43,7 @@ fn own_address(context: &Context<'_>, node: &Node, ttl: u32) -> Vec<Record> {
     }
 }
 
-/// A name that has an address of either family is no alias (RFC 1034 §3.6.2).
+/// Whether the node has an IPv4 or IPv6 address. Its name must then not be a CNAME (RFC 1034 §3.6.2).
 fn has_ip_address(context: &Context<'_>, node: &Node) -> bool {
     let is_ip = |query_type| address(&Context { query_type, ..*context }, node).parse::<IpAddr>().is_ok();
     record::FAMILIES.into_iter().any(is_ip)

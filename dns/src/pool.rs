@@ -1,4 +1,4 @@
-//! The instances that a question selects from a large service, so that further answers cost only what they contain.
+//! Caches the instances that a question selects from a large service, so that later answers only sample from them.
 
 use crate::message::ExtendedError;
 use lictor_catalog::Service;
@@ -7,16 +7,16 @@ use lictor_catalog::query::order::Ranked as _;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// No pool is kept if an answer has visited more instances: each draw passes over the earlier ones.
+/// Maximum number of instances that an answer may sample if it is to use a `Pool`. The cost of sampling is quadratic.
 pub(crate) const DRAWS_MAX: usize = 512;
-/// Tickets for each unit of weight. A weight of 0 gets one ticket, so that it nearly always comes last.
+/// Scale of weights in random sampling. A weight of 0 gets one ticket, so that its instance nearly always comes last.
 const TICKETS_PER_WEIGHT: u64 = 1 << 24;
 
-/// Instances from which answers are drawn by lot.
+/// The cached instances of a question, from which each answer takes a weighted random sample.
 #[derive(Debug)]
 pub(crate) struct Pool {
     members: Vec<Member>,
-    /// The numbers of equally near members, the nearest first.
+    /// The size of each tier (a run of equally near members), the nearest first.
     tiers: Vec<usize>,
     /// Whether the name has the form `_<port>._tcp.<service>`.
     pub(crate) has_port_form: bool,
@@ -32,8 +32,8 @@ pub(crate) struct Member {
 }
 
 impl Pool {
-    /// Without `tiers`, each instance has one ticket. The first random number is then the position of the first instance,
-    /// as the reply cache expects.
+    /// Builds a pool. Without `tiers`, weights are ignored and each instance has one ticket, so the first random number
+    /// is the position of the first instance, as the reply cache expects.
     pub(crate) fn new(
         instances: &[Candidate<'_>],
         tiers: Option<Vec<usize>>,
@@ -64,12 +64,12 @@ impl Pool {
     }
 }
 
-/// Draws from one tier without replacement.
+/// Weighted sampling without replacement, among the equally near members of one tier.
 struct Lottery<'a> {
     members: &'a [Member],
     /// The number of tickets of the members that have not been drawn.
     remaining: u64,
-    /// The tickets of the others, in ascending order.
+    /// The ticket ranges of the members that have been drawn, in ascending order.
     drawn: Vec<Range<u64>>,
 }
 

@@ -61,7 +61,7 @@ impl Recursion {
 #[derive(Debug, Default)]
 pub(crate) struct HostLookup {
     pub(crate) records: Vec<Record>,
-    /// If they include no address: for how many seconds that may be cached.
+    /// For how many seconds the result may be cached if `records` has no address.
     pub(crate) negative_ttl: u32,
 }
 

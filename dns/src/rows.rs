@@ -63,7 +63,7 @@ impl Key {
         self.datacenter.is_none() && matches!(self.scope, Scope::Prepared(_))
     }
 
-    /// Whether the service has no healthy instance, whatever its tags, or the prepared query fails over.
+    /// Whether all instances of the service are critical, ignoring tags, or the prepared query fails over.
     pub(crate) fn is_down<S: Source>(&self, source: &S, rows: &S::Held) -> bool {
         let rows = self.visible(source, rows);
         let is_critical = |instance: Candidate<'_>| instance.status() == Status::Critical;
@@ -108,7 +108,7 @@ impl Key {
         }
     }
 
-    /// The source takes the name of the local datacenter as a request to fail over.
+    /// The rows that a prepared query fails over to, if cached. Naming the local datacenter asks the source for them.
     pub(crate) fn load_failover<S: Source>(&self, source: &S, settings: &Settings) -> Loaded<S::Held> {
         self.load_remote(source, &settings.datacenter)
     }

@@ -4,17 +4,17 @@ use lictor_catalog::Service;
 
 const PROTOCOLS: [&str; 2] = ["_tcp", "_udp"];
 
-/// `[_PORT._PROTOCOL.][TAG.]...`
+/// The tags and the port that the labels `[_PORT._PROTOCOL.][TAG.]...` before a service's name select.
 #[derive(Default)]
 pub(crate) struct Selection<'a> {
-    /// An instance must have all of them.
+    /// The tags that an instance must all have.
     tags: Vec<&'a str>,
-    /// The port in the form of RFC 2782. See [`Self::includes`].
+    /// The port's name from `_PORT._PROTOCOL` (RFC 2782). See [`Self::includes`].
     pub(crate) port: Option<&'a str>,
 }
 
 impl<'a> Selection<'a> {
-    /// A tag may contain dots, so the labels are one tag if any instance has that, healthy or not.
+    /// Parses the labels before a service's name. A tag may contain dots, so they are one tag if `is_tag` accepts them.
     pub(crate) fn of(prefix: Option<&'a str>, is_tag: impl FnOnce(&str) -> bool) -> Self {
         let Some(prefix) = prefix else { return Self::default() };
         if !prefix.contains('.') || is_tag(prefix) {
@@ -26,13 +26,13 @@ impl<'a> Selection<'a> {
         }
     }
 
-    /// For labels that begin with a protocol: the selection of the names below them, which add a port.
+    /// If `prefix` begins with `_tcp` or `_udp`: the tags that names of the form `_PORT.<prefix>` would select.
     pub(crate) fn below(prefix: &'a str) -> Option<Self> {
         Some(Self { tags: tags(after_protocol(prefix)?), port: None })
     }
 
-    /// An instance without a port of the selected name gives its default port. If `is_strict`, it then needs a tag or a
-    /// service of that name.
+    /// Whether the instance has the tags and offers the port. Without a port of that name, it offers its default port;
+    /// if `is_strict`, only if one of its tags or its service has that name.
     pub(crate) fn includes(&self, instance: &Service, is_strict: bool) -> bool {
         let is_named = |name: &str| {
             port(instance, Some(name), None).is_some()
@@ -55,7 +55,7 @@ fn after_protocol(labels: &str) -> Option<&str> {
     PROTOCOLS.contains(&protocol).then_some(rest)
 }
 
-/// A list of tags names none twice, so labels such as `1.1` are one tag.
+/// Splits labels into tags. If a label repeats, as in `1.1`, they are taken as one tag that contains dots.
 fn tags(labels: &str) -> Vec<&str> {
     let tags = Vec::from_iter(labels.split_terminator('.'));
     let has_repetition = tags.iter().enumerate().any(|(at, tag)| tags[..at].contains(tag));
@@ -67,7 +67,7 @@ pub(crate) fn has_tag(instance: &Service, tag: &str) -> bool {
     instance.tags.iter().any(|own| own.eq_ignore_ascii_case(tag))
 }
 
-/// The port of an instance. It must have the `required` one, and may have the `preferred` one.
+/// An instance's port named `required` (`None` if it has none), or else the one named `preferred`, or else its default.
 pub(crate) fn port(instance: &Service, required: Option<&str>, preferred: Option<&str>) -> Option<u16> {
     let ports = &instance.extension.ports;
     let named = |name: &str| ports.iter().find(|named| named.name.eq_ignore_ascii_case(name)).map(|named| named.port);

@@ -104,10 +104,10 @@ struct Shared<S, F> {
     source: Arc<S>,
     settings: F,
     fetches: Arc<Semaphore>,
-    /// A separate limit, so that an unresponsive datacenter cannot starve local queries.
+    /// Permits for fetches from other datacenters, separate so that an unresponsive one cannot starve local queries.
     remote_fetches: Arc<Semaphore>,
     large_answers: LargeAnswers,
-    /// The slots of connections, and of questions that have waited for their rows. Each UDP socket has its own.
+    /// The answer cache for TCP connections and for questions that have waited for rows. Each UDP socket has its own.
     slots: Slots,
     recursions: Arc<Semaphore>,
     resolver: Resolver,
@@ -265,7 +265,7 @@ impl<S: Source, F: CurrentSettings> Shared<S, F> {
         out: &mut Vec<u8>,
     ) -> Option<Result<(), Recursion>> {
         let lookup = Lookup { key: &key, settings, source: &*self.source };
-        // Rows that are loaded when its turn comes also answer the questions that wait behind it.
+        // A large answer loads its rows only once it has a thread, so they are fresh enough for those queued behind it.
         let fetched = if is_large { None } else { Some(lookup.fetch().await) };
         if let Some(rows) = fetched.as_ref().and_then(|fetched| lookup.large_rows(fetched)) {
             self.slots.expire(settings, self.source.now_unix());

@@ -20,7 +20,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 /// Port names that never get the default port. Clients such as apt prefer their SRV records to the port in a URL.
 const URL_SCHEMES: [&str; 2] = ["http", "https"];
 
-/// `prefix` has the labels before the service's name.
+/// Answers a query for the service `name`. `prefix` holds the labels before that name, such as tags.
 pub(crate) fn service(
     context: &Context<'_>,
     name: &str,
@@ -44,7 +44,7 @@ pub(crate) fn service(
         return answer;
     }
 
-    // Like a node's name, a target resolves whatever the health of its instance.
+    // The prefix may be the label of an SRV target, which resolves whatever the health of its instance.
     if prefix.bytes().all(|digit| digit.is_ascii_hexdigit())
         && let Some(instance) = with_port(context, name, |service| is_target(context, service, prefix)).next()
     {
@@ -79,7 +79,7 @@ fn is_target(context: &Context<'_>, service: &Service, prefix: &str) -> bool {
     instance.and_then(|instance| label(context, instance)).as_deref() == Some(prefix)
 }
 
-/// The answer from the question's pool, if it has one.
+/// Samples the answer from the question's cached `Pool` of instances, if it has one.
 fn draw(context: &Context<'_>, name: &str, prefix: Option<&str>, rng: &mut impl FnMut(u64) -> u64) -> Option<Answer> {
     let pool = context.pool?.get()?.as_ref()?;
     let port_form = if pool.has_port_form { prefix.and_then(PortForm::of) } else { None };
@@ -166,7 +166,7 @@ fn answer_with_healthy<'a>(
 /// For how many seconds an answer about a service may be cached.
 fn ttl(context: &Context<'_>, service: &str) -> u32 {
     let ttl = context.settings.service_ttl(service);
-    // Ages are recorded by name, for this datacenter.
+    // No adaptive TTL for another datacenter's rows: `Ages` tracks only local services.
     if ttl == 0 || !context.settings.adaptive_ttl || context.row_origin.provenance.is_some() {
         return ttl;
     }
@@ -179,7 +179,7 @@ enum Order {
     Unsorted,
     Weighted,
     NearestFirst,
-    /// With the number of instances that are preferred.
+    /// The local zone's instances come first. The value is their number.
     ZoneFirst(usize),
 }
 
@@ -248,7 +248,7 @@ fn answer(
     records(context, shuffled(context, instances, rng), ttl)
 }
 
-/// Takes instances only until the answer is full.
+/// Builds the SRV or address records, consuming `instances` only until the answer is full.
 fn records<'a>(context: &Context<'_>, instances: impl Iterator<Item = Instance<'a>>, ttl: u32) -> Answer {
     let answer = if context.query_type == RecordType::SRV {
         srv_records(context, instances, ttl)
@@ -323,7 +323,7 @@ fn translated_port(service: &Service) -> Option<u16> {
 
 fn endpoint<'a>(context: &Context<'_>, instance: Instance<'a>) -> Endpoint<'a> {
     let Instance { node, service, .. } = instance;
-    // An SRV target has one address, which a second family must not replace.
+    // An SRV target has one address. Use the instance's own, rather than a tagged one of the other IP family.
     let keeps_own = context.query_type == RecordType::SRV && tags_only_other_family(service);
     let tagged = |network: &str| match network {
         "lan_ipv4" | "lan_ipv6" if keeps_own => None,

@@ -1,8 +1,8 @@
 //! Caches what a question finds among the many instances of a service, for up to a second.
 //!
-//! The first answer from one version of the rows reserves a slot, and the second fills it. So no pool is built for rows
-//! that change more often than they are queried. Large answers wait for a thread, and those that wait together share a slot
-//! even if the rows keep changing.
+//! The first answer from one version of the rows reserves a slot, and the second fills it. So no `Pool` is built for
+//! rows that change more often than they are queried. Large answers wait for a thread, and those that wait together
+//! share a slot even if the rows keep changing.
 
 use crate::answer::Answer;
 use crate::lock;
@@ -13,12 +13,12 @@ use lictor_catalog::store::Scope;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, OnceLock};
 
-/// Minimum number of instances of a service that gets slots.
+/// Minimum number of instances for which a service's answers are cached in slots.
 pub(crate) const INSTANCES_MIN: usize = 64;
-/// Maximum number of slots of one listener.
+/// Maximum number of cache slots of one listener.
 const SLOTS_MAX: usize = 256;
 
-/// The slots of one listener.
+/// One listener's cache of intermediate results for questions about large services. It is cleared every second.
 #[derive(Debug, Default)]
 pub(crate) struct Slots(Mutex<Table>);
 
@@ -31,20 +31,20 @@ struct Table {
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(crate) enum SlotKey {
-    /// For [`Slot::is_down`], which all questions about a service in one datacenter share.
+    /// The key for [`Slot::is_down`], which all questions about a service in one datacenter share.
     Scope(Option<String>, Scope),
-    /// For an answer, with its maximum number of records.
+    /// The key for one question's answer: the query, and the maximum number of records.
     Question(Query, usize),
 }
 
-/// Shared with the threads that compute large answers.
+/// The cached results for one question or service. It is shared with the threads that compute large answers.
 #[derive(Debug, Default)]
 pub(crate) struct Slot {
-    /// The rows from which it is filled.
+    /// The version of the rows from which the slot is filled.
     rows: OnceLock<RowVersion>,
     /// Whether the service has no healthy instance, or the prepared query fails over.
     pub(crate) is_down: OnceLock<bool>,
-    /// `None` if an answer needs too many draws.
+    /// The instances to sample answers from; `None` if an answer is empty, or samples more than `DRAWS_MAX` of them.
     pub(crate) pool: OnceLock<Option<Pool>>,
     /// The answer, if it has no records.
     pub(crate) negative: OnceLock<Answer>,
@@ -54,7 +54,7 @@ pub(crate) struct Slot {
 pub(crate) struct RowVersion {
     /// See [`Source::scope_version`](crate::Source::scope_version).
     pub(crate) version: Option<u64>,
-    /// A [moment](crate::Source::moment) before the rows were loaded.
+    /// The source's [clock](crate::Source::moment) just before the rows were loaded.
     pub(crate) loaded: u64,
 }
 
@@ -74,12 +74,12 @@ impl Slots {
         true
     }
 
-    /// The slot of a question, if its answer is large or it has been asked of this version before.
+    /// Returns the slot for `key` if the answer is large, or was requested before at this `version`. Else reserves it.
     pub(crate) fn get(&self, key: SlotKey, version: Option<u64>, is_large: bool) -> Option<Arc<Slot>> {
         let slots = &mut lock(&self.0).slots;
         match slots.get(&key) {
             Some(slot) if slot.rows.get().map_or(is_large, |rows| rows.is(version)) => return Some(Arc::clone(slot)),
-            // Many tags must not keep out the usual questions.
+            // When full, drop the per-question slots, so that queries for many tags cannot lock out common ones.
             None if slots.len() >= SLOTS_MAX => slots.retain(|key, _| matches!(key, SlotKey::Scope(..))),
             _ => {}
         }
@@ -92,7 +92,7 @@ impl Slots {
 }
 
 impl Slot {
-    /// Whether an answer needs no visit of the instances.
+    /// Whether the slot can answer its question without visiting the service's instances.
     pub(crate) fn has_answer(&self) -> bool {
         self.negative.get().is_some() || matches!(self.pool.get(), Some(Some(_)))
     }
@@ -103,8 +103,8 @@ impl Slot {
             return true;
         }
 
-        // Rows that were loaded after its arrival are recent enough. Other rows must not add to the slot, and a query that
-        // did not fail over may have to now.
+        // A slot of another version is usable if its rows were loaded after the question arrived, and it is complete.
+        // Rows of two versions must not mix in it, and a prepared query that did not fail over may have to now.
         let is_final = self.has_answer() || self.is_down.get() == Some(&true);
         self.rows.get().is_some_and(|own| own.is(rows.version) || (own.loaded > arrival && is_final))
     }

@@ -14,13 +14,13 @@ pub struct Target {
     service: String,
     tag: Option<String>,
     port: Option<String>,
-    /// The number after the name. It selects a named port, where one has it.
+    /// The port number in `name:port`. It selects an instance's named port with that number, if there is one.
     number: Option<u16>,
     datacenter: Option<String>,
 }
 
 impl Target {
-    /// Takes a service's own name, or one of its names in the domain. A port number may follow.
+    /// Parses a plain service name or a service's DNS name, optionally followed by `:port`.
     pub fn parse(text: &str, settings: &Settings) -> Option<Self> {
         let with_number = text.rsplit_once(':').and_then(|(host, port)| Some((host, Some(port.parse().ok()?))));
         let (host, number) = with_number.unwrap_or((text, None));
@@ -36,7 +36,7 @@ impl Target {
             _ => return None,
         };
 
-        // ACL rules are case-sensitive.
+        // Recover the case in which the service's name was written, because ACL rules are case-sensitive.
         let mut labels = host.split('.').map(|label| label.trim_start_matches('_'));
         let service = labels.find(|label| label.eq_ignore_ascii_case(&service)).map_or(service, str::to_owned);
         Some(Self { service, tag, port, number, datacenter: asked.elsewhere })
@@ -46,12 +46,12 @@ impl Target {
         &self.service
     }
 
-    /// `None` for the agent's own.
+    /// The datacenter that the name selects; `None` for the agent's own.
     pub fn datacenter(&self) -> Option<&str> {
         self.datacenter.as_deref()
     }
 
-    /// The name of the instance's port with the target's number. The Kubernetes sync puts a Service's numbers into the meta.
+    /// The name of the instance's port with the target's number, from its ports or the Kubernetes sync's `port-*` meta.
     fn numbered_port<'a>(&self, instance: &'a Service) -> Option<&'a str> {
         let number = self.number?;
         let own = instance.extension.ports.iter().find(|named| named.port == number);
@@ -74,7 +74,7 @@ impl Target {
             .filter(|instance| port(&instance.service).is_some() && selection.includes(&instance.service, false));
         let (chosen, _) = service::select_instances(settings, &self.service, candidates.map(Candidate::from));
 
-        // They have kept their order.
+        // `chosen` has the same order as `instances`, so one pass matches them.
         let mut chosen = chosen.iter().peekable();
         let is_chosen =
             |instance: &&Instance| chosen.next_if(|next| std::ptr::eq(next.service(), &instance.service)).is_some();

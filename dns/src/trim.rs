@@ -63,7 +63,7 @@ impl SizeLimits {
             size_max,
             uncompressed: is_plain_udp,
             can_retry_by_tcp: udp,
-            // Clients take SRV records for the whole list of servers, and addresses for a sample.
+            // Always set TC for SRV: clients treat SRV records as the complete list, but addresses as a sample.
             always_set_tc: settings.enable_truncate || query_type == RecordType::SRV,
             compress,
         }

@@ -1,4 +1,4 @@
-//! The rows that an answer may show. Every read of the store passes here, so that a server need not copy what its token sees.
+//! Applies ACLs to every read that an answer makes, so that a server need not copy the rows that its token may see.
 
 use crate::source::Source;
 use lictor_catalog::query::order::Ranked as _;
@@ -21,7 +21,7 @@ impl<'a> VisibleRows<'a> {
         Self { store, permissions: &AllowAll, scope: None }
     }
 
-    /// `held` has been loaded for `scope`.
+    /// The readable rows of `held`, which must have been loaded for `scope`.
     pub(crate) fn of<S: Source>(source: &S, held: &'a S::Held, scope: &'a Scope) -> Self {
         match source.unfiltered(held) {
             Some((store, permissions)) => Self { store, permissions, scope: Some(scope) },
@@ -33,12 +33,12 @@ impl<'a> VisibleRows<'a> {
         self.scope.is_none_or(|own| own == scope) && self.store.covers(scope)
     }
 
-    /// Whether an answer would delay other queries.
+    /// Whether an answer for `scope` visits so many rows that it would delay other queries.
     pub(crate) fn is_large(self, scope: &Scope) -> bool {
         scope.visits_many_rows(self.store, self.permissions)
     }
 
-    /// Whether it selects from at least so many instances, including those that may not be read.
+    /// Whether `scope` has at least `count` instances, including those that the token may not read.
     pub(crate) fn has_instances(self, scope: &Scope, count: usize) -> bool {
         scope.count_instances(self.store, count) >= count
     }

@@ -6,19 +6,19 @@ use hickory_proto::rr::{Name, RData, Record};
 use hickory_proto::serialize::binary::{BinEncodable, BinEncoder};
 use std::collections::BTreeMap;
 
-/// A message's length has two bytes, over TCP as in a datagram.
+/// Maximum size of a DNS message in bytes: its length field has 16 bits, over TCP as in a datagram.
 pub(crate) const MESSAGE_MAX: usize = u16::MAX as usize;
-/// Pointers have 14 bits (RFC 1035 §4.1.4).
+/// The highest offset that a compression pointer can hold: it has 14 bits (RFC 1035 §4.1.4).
 const POINTER_MAX: usize = 0x3fff;
 const POINTER: u16 = 0xc000;
 /// Stands for the root name. No name can begin at offset 0, which is in the header.
 const ROOT: u16 = 0;
 
-/// How long a message is.
+/// The size of an encoded message, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Size {
     pub(crate) sent: usize,
-    /// If no name were compressed.
+    /// The size that the message would have without name compression.
     pub(crate) uncompressed: usize,
 }
 
@@ -83,8 +83,8 @@ impl<'m, 'o> Writer<'m, 'o> {
         self.out.extend(number.to_be_bytes());
     }
 
-    /// Writes a part without names. hickory's encoder refuses what does not fit in a message, but only the whole
-    /// message can be judged.
+    /// Appends a part that needs no name compression, encoded by hickory. A part that is too large for a message is
+    /// left out; the caller checks the size of the whole message.
     fn emit(&mut self, part: &impl BinEncodable) {
         self.out.extend(part.to_bytes().unwrap_or_default());
     }
@@ -104,7 +104,7 @@ impl<'m, 'o> Writer<'m, 'o> {
                 self.number(srv.priority);
                 self.number(srv.weight);
                 self.number(srv.port);
-                // RFC 2782 forbids compressing it.
+                // RFC 2782 forbids compressing the SRV target.
                 self.name(&srv.target, false);
             }
             RData::CNAME(name) => self.name(&name.0, true),

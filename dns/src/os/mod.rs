@@ -34,7 +34,7 @@ pub(crate) fn bind_udp(address: SocketAddr, share_port: bool) -> io::Result<UdpS
     Ok(socket.into())
 }
 
-/// `Socket::new` sets close-on-exec, so that a child of a check's script cannot hold the port.
+/// Opens a socket, dual-stack for IPv6. It is close-on-exec, so that a check script's child cannot hold the port.
 fn open(address: SocketAddr, kind: Type) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), kind, None)?;
     if address.is_ipv6() {

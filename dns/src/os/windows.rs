@@ -5,7 +5,7 @@ use socket2::Socket;
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 
-/// Sockets cannot share the queries of one port.
+/// Maximum number of UDP sockets on one port. Windows cannot spread queries over several.
 pub(crate) const UDP_SOCKETS_MAX: usize = 1;
 pub(crate) const PORT_DENIED: &str = "a process of another account holds the port (`netstat -ano`), or Windows reserves it \
      (`netsh int ipv4 show excludedportrange tcp`): release it, or set `ports.dns`";
@@ -47,7 +47,7 @@ impl BatchIo {
         {
             return Err(error);
         }
-        // Only a receive clears an error.
+        // Receive even if the peek failed, because only a receive clears the socket's error.
         match socket.recv_from(&mut buffers[0]) {
             Ok((length, sender)) => received.push((length, Peer(sender))),
             Err(error) if error.raw_os_error().is_some_and(|code| PEER_ERRORS.contains(&code)) => {}
@@ -63,10 +63,10 @@ impl BatchIo {
     }
 }
 
-/// A reply that cannot be sent is dropped; the client retries.
+/// Sends one reply. If that fails, the reply is dropped, and the client retries.
 pub(crate) fn try_send(socket: &UdpSocket, reply: &[u8], peer: &Peer) {
     let _ = socket.send_to(reply, peer.0);
 }
 
-/// Windows cannot wait for a socket and a pipe together, so an idle thread wakes at each read timeout.
+/// Returns at once: Windows cannot poll a socket and a pipe together, so an idle thread wakes at each read timeout.
 pub(crate) const fn wait_readable(_socket: &UdpSocket, _stop: &io::PipeReader) {}

@@ -97,7 +97,7 @@ impl<S: Source, F: CurrentSettings> Handler<S, F> {
         let start = source.moment();
         source.asked_by(client.ip());
         let metadata = rejection.response(&(self.0.settings)())?.metadata;
-        // `Queries` has no other public constructor.
+        // Decode an empty `Queries`, since the type has no other public constructor.
         let no_queries = Queries::read(&mut BinDecoder::new(&[]), 0).ok()?;
         let response = MessageResponseBuilder::new(&no_queries, None).build_no_records(metadata);
         source.answered(1, start);
@@ -117,7 +117,7 @@ async fn send(
         return Ok(Header::from_bytes(encoded)?.into());
     }
     let Ok(Message { metadata, answers, authorities, additionals, edns, .. }) = Message::from_vec(encoded) else {
-        // The records of a recursor are relayed without validation.
+        // Decoding can fail, because a recursor's records are relayed without validation.
         let builder = MessageResponseBuilder::from_message_request(request);
         return responder.send_response(builder.error_msg(&request.metadata, ResponseCode::ServFail)).await;
     };

@@ -6,7 +6,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
-/// The scopes are spread over this many queues.
+/// Number of queues for large answers. A question's queue is chosen by the hash of its scope.
 const QUEUES: usize = 64;
 /// Maximum number of questions in one queue. Further ones get SERVFAIL.
 const WAITING_MAX: usize = 512;
@@ -19,7 +19,7 @@ pub(super) struct LargeAnswers {
 
 struct Queue {
     places: Arc<Semaphore>,
-    /// Limits those of its questions that wait for a thread, or have one.
+    /// Limits how many of this queue's questions may wait for a thread or run on one, so that queues take turns.
     turns: Semaphore,
 }
 
@@ -37,7 +37,7 @@ impl Default for LargeAnswers {
 }
 
 impl LargeAnswers {
-    /// A question holds one of them while it waits.
+    /// The semaphore that limits the length of this scope's queue. A question holds a permit while it waits.
     pub(super) fn places(&self, scope: &Scope) -> &Arc<Semaphore> {
         &self.queue(scope).places
     }

@@ -7,7 +7,7 @@ use std::sync::Mutex;
 
 /// Maximum number of networks that are counted in one second. Further ones are treated as over their limit.
 const NETWORKS_MAX: usize = 65_536;
-/// How many times as large as its question an answer may be.
+/// Maximum ratio of a reply's size to its query's size, for a client within the rate limit.
 const AMPLIFICATION: usize = 10;
 
 /// Counts the answers to each network of clients.

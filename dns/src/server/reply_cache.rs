@@ -30,14 +30,14 @@ const HEADER_LEN: usize = 12;
 #[derive(Debug, Default)]
 pub(crate) struct ReplyCache {
     replies: HashMap<Box<[u8]>, Replies>,
-    /// For questions with too many possible replies.
+    /// Caches the selected instances for questions that have too many possible replies to cache each.
     slots: Slots,
 }
 
 /// The replies to one question: in each, another instance comes first.
 #[derive(Debug)]
 struct Replies {
-    /// The rows that they were built from.
+    /// The scope of the rows from which the replies were built; `None` if they needed no rows.
     scope: Option<Scope>,
     version: u64,
     encoded: Vec<Vec<u8>>,
@@ -48,7 +48,7 @@ struct Replies {
     next: usize,
     /// The clients that were reported to [`Source::looked_up`].
     clients: Vec<IpAddr>,
-    /// See [`Key::is_down`].
+    /// Whether the service has no healthy instance, or the prepared query fails over. See [`Key::is_down`].
     is_down: bool,
 }
 
@@ -170,7 +170,7 @@ fn version<S: Source>(source: &S, scope: Option<&Scope>) -> Option<u64> {
 
 /// Whether a query has no EDNS options, which would make its reply depend on the client.
 fn is_cacheable(message: &[u8]) -> bool {
-    /// An OPT record without options: the root's name, its type, and a length of 0 at the end.
+    /// The length of an OPT record without options. It starts with the root name and type 41, and ends with length 0.
     const OPT_LEN: usize = 11;
     match message.get(HEADER_LEN - 2..HEADER_LEN) {
         Some([0, 0]) => true,

@@ -114,7 +114,7 @@ fn negative_ttl(reply: &Message) -> Option<u32> {
 
 type InFlight = OnceCell<Option<Arc<Message>>>;
 
-/// See the module documentation. Clones share one cache.
+/// A caching client for recursors. Clones share one cache.
 #[derive(Clone, Debug)]
 pub(super) struct Resolver {
     cache: Arc<Mutex<HashMap<CacheKey, CachedReply>>>,
@@ -219,7 +219,7 @@ impl Resolver {
 
         let mut lookup = HostLookup { records: Vec::new(), negative_ttl: TTL_MAX };
         for &family in families {
-            // The client does not wait for a second timeout.
+            // Give up if no recursor responds, so that the client does not wait for a second timeout.
             let Some(reply) = self.look_up(host, family, settings, now).await else { return HostLookup::default() };
             lookup.negative_ttl = lookup.negative_ttl.min(negative_ttl(&reply).unwrap_or(0));
             lookup.records = reply.answers;
@@ -230,7 +230,7 @@ impl Resolver {
         lookup
     }
 
-    /// `None` if no recursor responds.
+    /// Queries the recursors for a host's records, again over TCP if the reply is truncated. `None` if none responds.
     async fn look_up(
         &self,
         host: &Name,

@@ -113,7 +113,7 @@ async fn serve_connection<S: Source, F: CurrentSettings>(
                 return;
             }
             idle.set(sleep(IDLE_TIMEOUT));
-            // Without any quorum every server does this, so a connection serves for a second at least.
+            // Close a connection only after a second: without a quorum, every server asks its clients to reconnect.
             if received.is_empty() && source.should_reconnect() && source.now_unix().abs_diff(opened) > 1 {
                 is_reading = false;
             }

@@ -20,7 +20,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::os::fd::{AsFd as _, AsRawFd as _};
 
-/// With `SO_REUSEPORT`, the kernel spreads queries over any number of sockets.
+/// Maximum number of UDP sockets on one port: unlimited, since `SO_REUSEPORT` spreads queries over any number.
 pub(crate) const UDP_SOCKETS_MAX: usize = usize::MAX;
 pub(crate) const PORT_DENIED: &str =
     "ports below 1024 need CAP_NET_BIND_SERVICE: grant it, or set `ports.dns` to a higher port";

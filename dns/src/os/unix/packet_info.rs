@@ -47,7 +47,7 @@ pub(super) enum SourceAddress {
 }
 
 impl SourceAddress {
-    /// The routing table chooses the interface.
+    /// A source address with interface index 0, so that the routing table chooses the interface.
     pub(super) fn new(address: IpAddr) -> Self {
         match address {
             IpAddr::V4(address) => {

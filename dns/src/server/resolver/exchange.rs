@@ -14,7 +14,7 @@ use trust_dns_server::net::xfer::DnsStreamHandle as _;
 
 /// The opcode's bits in the third byte of a message.
 const OPCODE_MASK: u8 = 0b0111_1000;
-/// The TC bit in the same byte.
+/// The TC (truncated) bit in the third byte of a message.
 const TRUNCATED: u8 = 0b0000_0010;
 
 /// The response, if one arrives in time. The id of the request must be random.
@@ -62,7 +62,7 @@ fn decode(bytes: &mut [u8], request: &Message) -> Option<Message> {
     let is_truncated = *flags & TRUNCATED != 0;
 
     let mut response = match parse(bytes) {
-        // It may end inside a record (RFC 2181 §9). The client needs only the flag, so the records are dropped.
+        // A truncated response may end inside a record (RFC 2181 §9). Only its TC bit matters, so drop the records.
         None if is_truncated => {
             bytes.get_mut(6..12)?.fill(0);
             parse(bytes)?

@@ -21,9 +21,9 @@ use tokio::time::timeout;
 
 /// How long the next recursor waits for one that is known to be silent.
 const HEAD_START: Duration = Duration::from_millis(50);
-/// How much longer it is waited for if the next one has no records.
+/// Additional time to wait for an unresponsive recursor, if the next recursor's response has no records.
 const NEGATIVE_GRACE: Duration = Duration::from_millis(450);
-/// Maximum TTL of a provisional response, in seconds.
+/// Maximum TTL, in seconds, of a response from a later recursor while a preferred one has not responded.
 const PROVISIONAL_TTL: u32 = 5;
 /// Maximum number of unanswered queries to one silent recursor. Beyond it, the recursor is skipped.
 const PROBES_MAX: usize = 8;

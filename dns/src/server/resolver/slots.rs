@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 
 /// A query keeps its slot at least this long, which is enough for most responses.
 const GRACE: Duration = Duration::from_millis(200);
-/// How often a waiting query looks for a slow one.
+/// How often a query that waits for a slot tries to evict a slow query.
 const RETRY: Duration = Duration::from_millis(50);
 
 #[derive(Debug)]
@@ -25,7 +25,7 @@ impl Slots {
         Self { free: Semaphore::new(count), slow: Mutex::default() }
     }
 
-    /// `None` if the query gets no slot within `limit`, or loses it.
+    /// Runs `query` in a slot. `None` if it gets no slot within `limit`, or is evicted.
     pub(super) async fn run<T>(&self, query: impl Future<Output = T>, limit: Duration) -> Option<T> {
         let _slot = timeout(limit, self.acquire()).await.ok()??;
         tokio::select! {
