@@ -14,7 +14,7 @@ use lictor_catalog::store::Scope;
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Basis {
     /// Whether the response depends on the rows of other names or datacenters, and so cannot be cached.
-    pub(crate) has_aliases: bool,
+    pub(crate) uses_other_rows: bool,
     /// Whether the service has no healthy instance, or the prepared query fails over. See [`Key::is_down`].
     pub(crate) is_down: bool,
 }
@@ -65,7 +65,7 @@ impl<S: Source> Lookup<'_, S> {
         match failover {
             Some(Loaded::Missing) => return needs(Needs::Part),
             Some(Loaded::Rows(remote)) => {
-                basis.has_aliases = true;
+                basis.uses_other_rows = true;
                 if slots.is_some() && self.is_large(&remote) {
                     return needs(Needs::Thread);
                 }
@@ -79,7 +79,7 @@ impl<S: Source> Lookup<'_, S> {
         self.record(question, &rows, basis.is_down);
         let mut partial = self.answer(question, &rows, slots.is_some(), rng);
         if !partial.is_complete() {
-            basis.has_aliases = true;
+            basis.uses_other_rows = true;
             partial.load(source);
         }
         let is_complete = partial.is_complete();

@@ -180,7 +180,7 @@ pub(crate) fn respond_with_basis<S: Source>(
         // The answer needs no rows.
         None => finish(&question, Ok(&Store::default()), settings, source.now_unix(), rng, out).map_err(Needs::from),
         Some(key) => {
-            basis.has_aliases = key.datacenter.is_some();
+            basis.uses_other_rows = key.datacenter.is_some();
             Lookup { key, settings, source }.respond(&mut question, slots, &mut basis, rng, out)
         }
     };

@@ -252,7 +252,7 @@ impl Store {
             }
             Subject::Instance(id) => {
                 let instance = self.service(&node.name, id)?;
-                let probed = self.probed_for(instance)?;
+                let probed = self.probed_row(instance)?;
                 let (status, verdicts_apply) = self.retention.reachability(instance)?;
                 takes_verdicts = verdicts_apply;
                 let check = Check {

@@ -81,7 +81,7 @@ impl ConfigEntries {
             nodes: BTreeMap::new(),
             targets: BTreeMap::new(),
         };
-        let start_node = match compiler.unless_tcp(self.router(service)) {
+        let start_node = match compiler.unless_forced_to_tcp(self.router(service)) {
             Some(router) => compiler.router(router)?,
             None => compiler.destination(service, "")?,
         };
@@ -158,7 +158,7 @@ struct Compiler<'a> {
 /// Each method that adds a node returns its key.
 impl<'a> Compiler<'a> {
     /// Returns the router or splitter `entry`, or `None` if the upstream overrides the protocol to a non-HTTP one.
-    fn unless_tcp<T>(&mut self, entry: Option<T>) -> Option<T> {
+    fn unless_forced_to_tcp<T>(&mut self, entry: Option<T>) -> Option<T> {
         let forced = &self.request.overrides.protocol;
         if entry.is_some() && !forced.is_empty() && !is_http(forced) {
             self.effective.protocol.clone_from(forced);
@@ -234,7 +234,7 @@ impl<'a> Compiler<'a> {
     fn destination(&mut self, service: &str, subset: &str) -> Result<String, Invalid> {
         self.charge(|| LOOKUP_COST + weight(&service) + subset.len())?;
         let splitter = if subset.is_empty() { self.entries.splitter(service) } else { None };
-        match self.unless_tcp(splitter) {
+        match self.unless_forced_to_tcp(splitter) {
             Some(splitter) => self.splitter(service, splitter),
             None => self.resolver(service, subset),
         }

@@ -26,8 +26,8 @@ pub fn first_at_address(
     let nodes = store.nodes.at_address(address).filter(|node| permissions.node_read(&node.name));
     let services = store.services.at_address(address).filter(|service| may_read_instance(permissions, service));
     (
-        until_plain(nodes, |node| &node.name, is_host_label),
-        until_plain(services, |service| &service.name, |label| !label.is_empty()),
+        until_valid_name(nodes, |node| &node.name, is_host_label),
+        until_valid_name(services, |service| &service.name, |label| !label.is_empty()),
     )
 }
 
@@ -38,7 +38,7 @@ fn is_host_label(label: &str) -> bool {
 }
 
 /// The rows up to the first one whose name is surely valid in DNS.
-fn until_plain<'a, T: 'a>(
+fn until_valid_name<'a, T: 'a>(
     rows: impl Iterator<Item = &'a Arc<T>>,
     name: fn(&T) -> &str,
     is_label: impl Fn(&str) -> bool,

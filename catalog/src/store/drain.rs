@@ -47,7 +47,8 @@ impl Store {
             if self.feature_level < EDITS_LEVEL || self.services.in_mesh(name).next().is_none() {
                 return self.services.of_name(name).filter(|row| is_left(row)).take(limit).count() as u64;
             }
-            self.proxied_instances(name).filter(|proxied| !proxied.is(|row| !is_left(row))).take(limit).count() as u64
+            self.proxied_instances(name).filter(|proxied| !proxied.is_in_state(|row| !is_left(row))).take(limit).count()
+                as u64
         };
         affected.into_iter().map(|(key, name)| (name, remaining(&key))).collect()
     }

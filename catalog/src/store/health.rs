@@ -112,7 +112,7 @@ impl Store {
     }
 
     /// The row whose port monitors test: the instance's proxy, if any, as the instance may listen on loopback only.
-    pub(crate) fn probed_for<'a>(&'a self, instance: &'a Service) -> Option<&'a Service> {
+    pub(crate) fn probed_row<'a>(&'a self, instance: &'a Service) -> Option<&'a Service> {
         let mut proxies = self.services.in_mesh_on(&instance.name.folded(), &instance.node.folded());
         let proxy = proxies.find(|proxy| destination_of(proxy) == Some(instance.id.folded()));
         let probed =
@@ -188,14 +188,14 @@ impl Store {
         let destination = Proxy::destination_of(instance).unwrap_or_default();
         let is_followed =
             |check: &&Arc<Check>| *check.service_name.folded() == *folded(&destination) && !check.is_reachability();
-        let behind = self.checks_behind(instance).iter().filter(is_followed);
+        let behind = self.destination_checks(instance).iter().filter(is_followed);
         let failing = own.chain(behind).filter(|check| check.status != Status::Passing);
         let contact = failing.map(|check| check.contact()).min().unwrap_or(without_failure);
         Liveness { has_live_node: !self.has_failed(node), contact }
     }
 
     /// The checks of the instance behind a proxy. The proxy's alias check does not show why they fail.
-    pub(super) fn checks_behind(&self, proxy: &Service) -> &[Arc<Check>] {
+    pub(super) fn destination_checks(&self, proxy: &Service) -> &[Arc<Check>] {
         destination_of(proxy).map_or(&[], |id| self.checks.of_instance(&proxy.node.folded(), &id))
     }
 
@@ -230,7 +230,7 @@ impl Store {
         let pool = self
             .services
             .get(node, id)
-            .filter(|instance| self.probed_for(instance).is_some())
+            .filter(|instance| self.probed_row(instance).is_some())
             .and_then(|instance| self.pool_of(instance));
         if !pool.is_some_and(|pool| self.retention.settings_of(&pool).is_probed) {
             self.remove_check(node, &probe.id.folded(), change);
@@ -272,7 +272,7 @@ impl Store {
         let checks = || self.checks.of_instance(node, "").iter().chain(own);
         let mut state = checks().map(|check| self.state_of(check)).max().unwrap_or_default();
         if state != State::Passing {
-            let states = self.checks_behind(instance).iter().map(|check| self.state_of(check));
+            let states = self.destination_checks(instance).iter().map(|check| self.state_of(check));
             state = states.filter(|state| *state >= State::Closed).fold(state, State::max);
         }
 
@@ -318,7 +318,7 @@ impl Store {
         if self.retention.settings_of(&row.pool).is_probed {
             row.reachability = own.iter().find(|check| check.is_reachability()).map(|check| check.status);
         }
-        if self.feature_level >= LIVENESS_LEVEL && row.reachability.is_some() && self.probed_for(instance).is_none() {
+        if self.feature_level >= LIVENESS_LEVEL && row.reachability.is_some() && self.probed_row(instance).is_none() {
             row.reachability = None;
         }
         Some(row)

@@ -15,16 +15,16 @@ pub(crate) struct ProxiedInstance<'a> {
 
 impl<'a> ProxiedInstance<'a> {
     /// Whether `has_state` holds for the instance, or else for all of its proxies (if it has any).
-    pub(super) fn is(&self, has_state: impl Fn(&Service) -> bool) -> bool {
+    pub(super) fn is_in_state(&self, has_state: impl Fn(&Service) -> bool) -> bool {
         has_state(self.instance) || (!self.proxies.is_empty() && self.proxies.iter().all(|proxy| has_state(proxy)))
     }
 
     pub(crate) fn is_critical(&self, store: &Store) -> bool {
-        self.is(|row| store.is_critical(row))
+        self.is_in_state(|row| store.is_critical(row))
     }
 
     pub(crate) fn is_in_maintenance(&self, store: &Store) -> bool {
-        self.is(|row| store.checks_affecting(row).any(|check| check.is_planned_maintenance()))
+        self.is_in_state(|row| store.checks_affecting(row).any(|check| check.is_planned_maintenance()))
     }
 
     /// The instance, and then its proxies.

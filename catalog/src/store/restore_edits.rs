@@ -239,7 +239,8 @@ impl<'a> Planner<'a> {
                 let present = today.service(&name, &instance.id);
                 let checks = backup.checks.of_instance(&name, &instance.id.folded());
                 if present.is_none_or(|present| present.without_indexes() != instance.without_indexes()) {
-                    let new = checks.iter().filter_map(|check| self.returning(check, present.is_some())).collect();
+                    let new =
+                        checks.iter().filter_map(|check| self.check_to_restore(check, present.is_some())).collect();
                     let instance = Arc::clone(instance);
                     self.plan.edits.push(Edit::PutInstance { instance, existed: present.is_some(), checks: new });
                     self.plan_changed_checks(checks);
@@ -252,7 +253,7 @@ impl<'a> Planner<'a> {
 
     /// Plans the edits for checks of the backup. `has_owner` says whether their node or instance exists now.
     fn plan_checks(&mut self, saved: &[Arc<Check>], has_owner: bool) {
-        let new = Vec::from_iter(saved.iter().filter_map(|check| self.returning(check, has_owner)));
+        let new = Vec::from_iter(saved.iter().filter_map(|check| self.check_to_restore(check, has_owner)));
         self.plan.edits.extend(new.into_iter().map(|check| Edit::PutCheck { check, base: None }));
         self.plan_changed_checks(saved);
     }
@@ -267,7 +268,7 @@ impl<'a> Planner<'a> {
     }
 
     /// The backup's check to add, if it is missing now. Verdicts and maintenance that has ended are not restored.
-    fn returning(&self, saved: &Arc<Check>, has_owner: bool) -> Option<Arc<Check>> {
+    fn check_to_restore(&self, saved: &Arc<Check>, has_owner: bool) -> Option<Arc<Check>> {
         let has_ended = has_owner && saved.id.is_maintenance();
         if has_ended || saved.is_verdict() || self.today.check(&saved.node, &saved.id).is_some() {
             return None;

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Maximum time in ms between a program's listening and its registration. Its predecessor's check can pass meanwhile.
-const START_MS_MAX: u64 = 30_000;
+const STARTUP_MS_MAX: u64 = 30_000;
 
 /// The last registration of each shared instance, by folded ID. Instances from a backup or an earlier level have none.
 pub(super) type SharedDefinitions = OrdMap<Arc<str>, Arc<SharedDefinition>>;
@@ -66,7 +66,7 @@ impl Store {
         replacement: CheckReplacement,
         change: &mut Change,
     ) -> Result<(), Refusal> {
-        self.admit_instance(&instance).map_err(Refusal::SharedNode)?;
+        self.ensure_instance_id_free(&instance).map_err(Refusal::SharedNode)?;
         let mut predecessors = self.holders_of_check_ids(&instance, checks)?;
         predecessors.extend(self.predecessors_at_address(&instance));
 
@@ -214,7 +214,7 @@ impl Store {
             let may_be_successor = !has_heartbeats && !history[at].output.starts_with("HTTP ");
             let is_current = history
                 .get(at + 1)
-                .is_none_or(|recovery| may_be_successor && now_ms.abs_diff(recovery.unix_ms) < START_MS_MAX);
+                .is_none_or(|recovery| may_be_successor && now_ms.abs_diff(recovery.unix_ms) < STARTUP_MS_MAX);
             // Skip the initial status of a check that monitors run: it is not the result of a test.
             let mut results = history[..at].iter().skip(usize::from(check.ttl().is_none()));
             let has_passed = results.any(|change| change.status != Status::Critical);

@@ -134,7 +134,9 @@ impl Store {
         match request {
             InstanceChange::Register { instance, checks, replaces_checks } => {
                 let instance = Service { name: service.clone(), ..Service::clone(instance) };
-                self.admit_instance(&instance).and_then(|()| self.admit_checks(checks)).map_err(Refusal::SharedNode)?;
+                self.ensure_instance_id_free(&instance)
+                    .and_then(|()| self.ensure_check_ids_free(checks))
+                    .map_err(Refusal::SharedNode)?;
                 self.remove_replaced(&instance, checks, *replaces_checks, change);
                 self.register_shared(Some(instance), checks, change)?;
             }
@@ -148,7 +150,7 @@ impl Store {
             }
             InstanceChange::RegisterCheck(check) => {
                 own_instance(&check.service_id)?;
-                self.admit_checks(request.checks()).map_err(Refusal::SharedNode)?;
+                self.ensure_check_ids_free(request.checks()).map_err(Refusal::SharedNode)?;
                 self.register_shared(None, request.checks(), change)?;
             }
             InstanceChange::Deregister(id) => {
@@ -169,7 +171,7 @@ impl Store {
 
     /// Refuses an instance ID that belongs to another service, or to a live instance at another address. When that
     /// instance deregisters, it would remove the new one.
-    pub(super) fn admit_instance(&self, instance: &Service) -> Result<(), SharedNodeRefusal> {
+    pub(super) fn ensure_instance_id_free(&self, instance: &Service) -> Result<(), SharedNodeRefusal> {
         let Some(holder) = self.service(SHARED_NODE, &instance.id) else { return Ok(()) };
         if holder.name != instance.name {
             return Err(SharedNodeRefusal::IdOfOtherService(instance.id.to_string()));
@@ -188,7 +190,7 @@ impl Store {
         self.shared_checks(instance).iter().filter(has_failed).any(|check| check.has_private_definition())
     }
 
-    fn admit_checks(&self, checks: &[Check]) -> Result<(), SharedNodeRefusal> {
+    fn ensure_check_ids_free(&self, checks: &[Check]) -> Result<(), SharedNodeRefusal> {
         let is_taken = |check: &&Check| {
             self.check(SHARED_NODE, &check.id).is_some_and(|old| folded(&old.service_id) != folded(&check.service_id))
         };

@@ -112,7 +112,7 @@ impl ReplyCache {
         };
         let read = message::read(message, client, settings);
         let (outcome, basis) = message::respond_with_basis(read, Some(&self.slots), settings, source, &mut random, out);
-        if basis.has_aliases {
+        if basis.uses_other_rows {
             // The version of the question's own scope would not show a change of the other names.
             self.replies.remove(key);
             return outcome;
