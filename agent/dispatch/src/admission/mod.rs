@@ -1,9 +1,9 @@
 //! Decides when a server begins a request: at once, after more urgent ones, or not at all.
 //!
-//! Each request needs a start. The server grants so many of those in one round of its event loop that a round takes
-//! about `ROUND_TIME`, which is then all that consensus and urgent requests wait for. A large read also needs a place
-//! among the few in progress, and a write room in the log. A large write first waits at the agent that forwards it.
-//! The queues are in `state`.
+//! A *round* is one pass of the event loop. The server limits how many requests start in a round, so that it takes
+//! about `ROUND_TIME`, which is then all that consensus and urgent requests wait for. A large read also needs a slot
+//! among the few in progress, and a write needs capacity in the log. A large write first waits at the agent that
+//! forwards it. The queues are in `state`.
 //!
 //! These four gates keep the queues of tokio, the hub, the log and the connection to the leader short. Requests wait at
 //! the gates instead, where classes have shares and requesters take turns. Consensus passes no gate, and has a reserve
@@ -29,22 +29,22 @@ use std::time::Duration;
 
 /// How long a round of the event loop should take.
 const ROUND_TIME: Duration = Duration::from_millis(10);
-/// The bounds of the number of starts in a round, and the number in the first.
+/// The bounds of the number of requests that may start in one round, and the number for the first round.
 const STARTS_MIN: usize = 8;
 const STARTS_MAX: usize = 512;
 const STARTS_FIRST: usize = 64;
-/// A TLS handshake counts as so many starts.
+/// A TLS handshake counts as this many requests towards the limit of a round.
 const HANDSHAKE_COST: usize = 8;
-/// What a log entry counts beside its size, in bytes. It limits the number of small writes in progress.
+/// The cost of a log entry in addition to its size, in bytes. It limits the number of small writes in progress.
 const ENTRY_COST: usize = 2 << 10;
-/// A smaller body is forwarded without a wait, in bytes.
+/// Size in bytes up to which a request body is forwarded without waiting at the `uploads` gate.
 const UPLOAD_MIN: usize = 4 << 10;
 /// How often requests that have waited too long are refused.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a refusal that needs no wait is delayed, so that a caller that retries at once costs little.
 pub const REFUSAL_DELAY: Duration = Duration::from_millis(250);
 
-/// Runs the rounds, and refuses the requests that have waited too long.
+/// Runs the rounds that limit how fast requests start, and refuses the requests that have waited too long.
 pub async fn run<H: Host>(host: &H, admission: &Admission) {
     let _limit = RoundLimit(&admission.starts);
     let mut starts = STARTS_FIRST;
@@ -73,7 +73,7 @@ pub async fn run<H: Host>(host: &H, admission: &Admission) {
     }
 }
 
-/// Lifts the limit when the task ends, since a stopping server still finishes its requests.
+/// A guard that lifts the limit per round when the task ends, since a stopping server still finishes its requests.
 struct RoundLimit<'a>(&'a Gate);
 
 impl Drop for RoundLimit<'_> {
@@ -82,7 +82,7 @@ impl Drop for RoundLimit<'_> {
     }
 }
 
-/// The number of starts after a round that had `starts`, and took this long.
+/// How many requests may start in the next round, given the last round's limit (`starts`) and duration (`took`).
 fn next_starts(starts: usize, took: Duration, is_waited_for: bool) -> usize {
     let next = if took > ROUND_TIME * 2 {
         starts / 2
@@ -99,7 +99,7 @@ fn gates<H: Host>(host: &H) -> Option<&Admission> {
     if host.facts().config.server { Some(host.state().admission()) } else { None }
 }
 
-/// Takes units of a gate. `requester` is called only if that needs a wait.
+/// Takes `cost` units of a gate's capacity. `requester` is called only if the request must wait for them.
 async fn pass<H: Host>(
     host: &H,
     gate: &Gate,
@@ -143,7 +143,7 @@ pub fn note_refused_connection<H: Host>(host: &H) {
     host.state().contacts.note_refusal(host.now());
 }
 
-/// Waits for a place among the large reads in progress.
+/// Waits for a slot among the large reads in progress.
 pub(crate) async fn large_read<'a, H: Host>(
     host: &'a H,
     request: &RequestContext<'_>,
@@ -154,7 +154,7 @@ pub(crate) async fn large_read<'a, H: Host>(
     Ok(Some(gates.large_reads.permit(1, host.now())))
 }
 
-/// Waits until a large request may be forwarded to the leader. It is dropped here for free if its client gives up.
+/// Waits until a large request may be forwarded to the leader, so that one whose client gives up is never sent.
 pub(crate) async fn upload<'a, H: Host>(
     host: &'a H,
     request: &RequestContext<'_>,
@@ -246,7 +246,7 @@ pub(crate) fn node_of(command: &Command) -> Option<&NodeName> {
 }
 
 pub(crate) fn requester_of<H: Host>(host: &H, request: &RequestContext<'_>) -> Requester {
-    // Only a valid token counts, or random ones would give a caller any number of turns.
+    // Only a valid token identifies a requester, or random tokens would give a caller any number of turns.
     let resolver = host.resolver();
     let caller = match (resolver.enabled(), host.facts().config.server) {
         (false, _) => None,

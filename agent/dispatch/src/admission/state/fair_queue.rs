@@ -10,13 +10,13 @@ pub(super) enum Order {
     NewestFirst,
 }
 
-/// Entries are numbers that rise with time.
+/// A round-robin queue over owners `K`. An entry is an ID, and a higher ID is newer.
 #[derive(Debug, Default)]
 pub(super) struct FairQueue<K> {
     pub(super) order: Order,
     /// The keys of `entries`, in the order of their next turns.
     turns: VecDeque<K>,
-    /// A set may be empty until its owner's turn.
+    /// The entries of each owner. An empty set may remain until its owner's next turn.
     entries: BTreeMap<K, BTreeSet<u64>>,
     len: usize,
 }

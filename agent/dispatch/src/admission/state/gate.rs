@@ -14,10 +14,10 @@ use std::time::Duration;
 /// Maximum number of waiting requests of one class, and of one requester in it.
 const QUEUE_MAX: usize = 65_536;
 pub(super) const REQUESTER_MAX: usize = QUEUE_MAX / 4;
-/// How long a class serves its newest requests first after it has lost one. The oldest would be given up before their
-/// responses arrive.
+/// How long a class serves its newest requests first after one was refused or abandoned. The clients of the oldest
+/// would give up before their responses arrive.
 const NEWEST_FIRST_FOR: Duration = Duration::from_secs(1);
-/// How long work counts at most after its caller has gone.
+/// Maximum time, from its start, for which work keeps using capacity although its caller has gone.
 const ORPHAN_AGE_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
@@ -29,12 +29,12 @@ pub(crate) struct Gate {
 #[derive(Debug, Default)]
 struct State {
     capacity: usize,
-    /// The last request that was admitted may take it beyond the capacity.
+    /// The units in use. The last admitted request may take this beyond `capacity`.
     used: usize,
     queues: [ClassQueue; Class::ALL.len()],
-    /// The position of the class that was served last.
+    /// The `ClassQueue::position` of the class that was served last.
     position: u64,
-    /// Until their tickets are dropped.
+    /// The requests that have queued, by ID. Each stays until its `Ticket` is dropped.
     waiters: BTreeMap<u64, Waiter>,
     last_id: u64,
     /// Work that goes on without its caller: when it began, and its cost.
@@ -59,7 +59,7 @@ struct Waiter {
     since: Instant,
     deadline: Instant,
     waker: Option<Waker>,
-    /// `None` while it waits.
+    /// Whether the request was admitted or refused; `None` while it waits.
     is_admitted: Option<bool>,
 }
 
@@ -177,7 +177,7 @@ impl Gate {
         self.shared.attention.notify_waiters();
     }
 
-    /// Returns the units that were taken at `begun` when it is dropped.
+    /// A guard for `cost` units that were taken at `begun`. Dropping it releases them.
     pub(crate) const fn permit(&self, cost: usize, begun: Instant) -> Permit<'_> {
         Permit { gate: self, cost, begun, outlives_caller: false }
     }
@@ -190,7 +190,7 @@ impl Gate {
         lock(&self.state).is_half_used()
     }
 
-    /// Returns all units, for a gate whose requests keep no permits.
+    /// Releases all units and sets a new capacity. For a gate whose requests hold no permits.
     pub(crate) fn begin_round(&self, capacity: usize) {
         let mut state = lock(&self.state);
         state.capacity = capacity;
@@ -219,7 +219,7 @@ impl Gate {
     }
 }
 
-/// A place in a queue.
+/// A request's entry in a gate's queue. Dropping it leaves the queue, and records how the wait ended.
 struct Ticket<'a, F: Fn() -> Instant> {
     gate: &'a Gate,
     id: u64,
@@ -280,8 +280,8 @@ pub(crate) struct Permit<'a> {
 }
 
 impl Permit<'_> {
-    /// Awaits work that cannot be cancelled and ends in order, as writes do. If the caller goes away, the units stay in
-    /// use until later work has ended. Otherwise impatient callers could start any amount of it.
+    /// Holds the permit during work that cannot be cancelled and ends in order, as writes do. If the caller goes away,
+    /// the units stay in use until later work has ended. Otherwise impatient callers could start unlimited work.
     pub(crate) async fn cover<T>(mut self, work: impl Future<Output = T>) -> T {
         self.outlives_caller = true;
         let output = work.await;

@@ -58,7 +58,7 @@ impl Class {
         }
     }
 
-    /// The inverse of its share while several classes wait. Unlike a strict order, shares starve no class.
+    /// The inverse of this class's share while several classes wait. Unlike a strict order, shares starve no class.
     const fn stride(self) -> u64 {
         match self {
             Self::Health => 1,
@@ -72,13 +72,13 @@ impl Class {
     pub(crate) const fn wait_max(self) -> Duration {
         match self {
             Self::Health | Self::Read | Self::Write => Duration::from_secs(10),
-            // Agents give these up after 900 ms, and should get the refusal first.
+            // Agents give up such requests after 900 ms, and should get the refusal first.
             Self::Subscription | Self::Background => Duration::from_millis(700),
         }
     }
 }
 
-/// Who causes a request. Within a class, requesters take turns.
+/// The origin of a request, for fair queueing: within a class, requesters take turns.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Requester {
     /// The accessor of a valid token.
@@ -111,7 +111,7 @@ struct Shared {
 /// The gates of one agent. Client agents use only `uploads`.
 #[derive(Debug)]
 pub struct Admission {
-    /// CPU time: so many requests may start in one round of the event loop.
+    /// Limits CPU time, by the number of requests that may start in one round of the event loop.
     pub(crate) starts: Gate,
     pub(crate) large_reads: Gate,
     pub(crate) log: Gate,
@@ -123,7 +123,7 @@ impl Default for Admission {
     fn default() -> Self {
         let shared = Arc::default();
         Self {
-            // Without a limit until the task runs the rounds.
+            // Unlimited until `admission::run` begins the first round.
             starts: Gate::new(usize::MAX, &shared),
             large_reads: Gate::new(LARGE_READS_MAX, &shared),
             log: Gate::new(LOG_BYTES_MAX, &shared),
@@ -143,12 +143,12 @@ impl Admission {
         lock(&self.shared.statistics).record(class, requester, WaitEnd::Refused, waited, now);
     }
 
-    /// Completes when a gate gets its first waiting request, or half of a round is used.
+    /// Completes when a gate gets its first waiting request, or half of its capacity comes into use.
     pub(crate) fn attention(&self) -> Notified<'_> {
         self.shared.attention.notified()
     }
 
-    /// The delay that this server names with its responses while it refuses requests.
+    /// The retry-after delay that this server adds to its responses; `None` unless it has just refused a request.
     pub fn retry_after(&self, now: Instant) -> Option<Duration> {
         lock(&self.shared.statistics).retry_after(now)
     }
@@ -158,7 +158,7 @@ impl Admission {
         lock(&self.shared.statistics).take_samples()
     }
 
-    /// The condition of a lasting overload.
+    /// The `Overloaded` condition, if an overload has lasted long enough to be reported.
     pub(crate) fn condition(&self, now: Instant) -> Option<Condition> {
         lock(&self.shared.statistics).condition(now)
     }

@@ -1,4 +1,4 @@
-//! What has happened in the queues: for metrics, for the delay that a server names, and for the condition of overload.
+//! Statistics of the admission queues: for metrics, the retry-after delay, and the `Overloaded` condition.
 
 use super::{Class, Requester};
 use lictor_base::metrics::Sample;
@@ -10,13 +10,13 @@ use std::time::Duration;
 
 /// A request that waits this long is a sign of overload.
 const LONG_WAIT: Duration = Duration::from_millis(500);
-/// How long such signs must go on to be reported. A shorter burst is what queues are for.
+/// How long signs of overload must continue before it is reported. The queues are meant to absorb a shorter burst.
 const OVERLOAD_MIN: Duration = Duration::from_secs(5);
-/// An overload has ended after this time without a sign.
+/// An overload has ended after this time without a long wait or a refusal.
 const CALM_MIN: Duration = Duration::from_secs(4);
-/// How long a report stays the same, since each change is a write.
+/// Minimum time between two changes of the reported overload, since each is a write to the catalog.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
-/// How long after a refusal a server names a delay, and the least that it names.
+/// How long after a refusal a server sends a retry-after delay, and the minimum of that delay.
 const RETRY_AFTER_MIN: Duration = Duration::from_secs(1);
 const REQUESTERS_MAX: usize = 1024;
 const NAMED_MAX: usize = 3;
@@ -54,7 +54,7 @@ struct Overload {
     last_sign: Instant,
     /// The classes with long waits since the last report.
     classes: BTreeSet<Class>,
-    /// The time that each requester's requests have waited since then. It grows with their number and their cost.
+    /// The total wait of each requester since the last report. It grows with the number and cost of its requests.
     waited: BTreeMap<Requester, Duration>,
     report: Option<(Instant, Condition)>,
 }
@@ -78,7 +78,7 @@ impl Statistics {
         let is_sign = match end {
             WaitEnd::Admitted => waited >= LONG_WAIT,
             WaitEnd::Refused => true,
-            // Some callers are cancelled at any moment.
+            // A very short wait shows no overload: some callers are cancelled regardless of load.
             WaitEnd::Abandoned => waited >= LONG_WAIT / 10,
         };
         if is_sign {
