@@ -17,7 +17,7 @@ use std::cell::Cell;
 pub(crate) enum Grant {
     /// The rules of the caller's token.
     Token,
-    /// The same for a command of an agent, where `node:write` is also enough to report health.
+    /// The token's rules, for a command of an agent. Here `node:write` is also enough to report health.
     AgentSync,
     /// A credential that the handler has verified, as in a login.
     Handler,

@@ -1,6 +1,6 @@
 //! Rows that may leave a server. Only this module creates [`Filtered`] values.
 //!
-//! The type does not guard the wire: `rpc::write_part` and `Submitted::Applied` take any value.
+//! The compiler does not enforce their use: `rpc::write_part` and `Submitted::Applied` accept unfiltered values too.
 
 use bytes::Bytes;
 use lictor_api::acl::Permissions;

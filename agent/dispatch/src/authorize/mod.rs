@@ -86,7 +86,7 @@ pub fn by_down_policy<H: Host>(host: &H, secret: &str) -> Arc<Caller> {
     host.resolver().without_servers(secret, cached.map(|(caller, _)| caller), host.unix_ms())
 }
 
-/// As [`identify`], but `None` where `down_policy` has to decide.
+/// As [`identify`], but returns `None` instead of applying `down_policy` when no server can resolve the token.
 pub async fn resolve<H: Host>(host: &H, view: &View, secret: &str) -> Result<Option<Arc<Caller>>, TokenError> {
     resolve_with(host, view, secret, Urgency::Caller).await
 }
@@ -162,7 +162,7 @@ fn servers_ahead<H: Host>(host: &H, view: &View) -> Option<Vec<SocketAddr>> {
     })
 }
 
-/// Resolves a token at the first server that a quorum confirms, else at the one with the lowest age.
+/// Resolves a token at the first server whose state a quorum confirms, else at the one whose state is least stale.
 async fn freshest_identity<H: Host>(
     host: &H,
     policy: Policy<'_>,
@@ -259,7 +259,7 @@ pub(crate) async fn route<H: Host>(
                     Err(right) => Attempt::Done(denied(&caller, &right, request.route.permission)),
                 }
             }
-            // Without a valid token of its own, the bridge cannot copy the one that is to replace it.
+            // If the bridge's token is invalid, its replacement cannot be copied from Consul. So ask Consul directly.
             Err(_)
                 if view.store.defers_to_consul()
                     && request.call.path.starts_with("/v1/operator/bridge")
@@ -278,7 +278,7 @@ pub(crate) async fn route<H: Host>(
         is_confirmed = true;
         match confirmed_view(host, request.deadline).await {
             Ok(newer) => view = newer,
-            // Entries may have arrived meanwhile.
+            // No quorum has responded, but use the latest view: entries may have arrived during the wait.
             Err(_) if view.caught_up => view = host.view(),
             Err(reason) => return Err(Attempt::Unserved(reason)),
         }

@@ -1,14 +1,14 @@
-//! What lictor has created a token for. Released tokens record that only in their description.
+//! What lictor has created a token for. Tokens of existing releases record that only in their description.
 
 use lictor_catalog::model::Token;
 
 /// The description of an enrolled agent's token, before its quoted node name.
 pub const AGENT_TOKEN: &str = "Auto Config Token for Node";
-/// The same for its DNS token.
+/// The description of an enrolled agent's DNS token, before its quoted node name.
 pub const DNS_TOKEN: &str = "Auto Config DNS Token for Node";
-/// The same for the token of its services.
+/// The description of the token for an enrolled agent's services, before its quoted node name.
 pub(crate) const SERVICE_TOKEN: &str = "Auto Config Service Token for Node";
-/// How `lictor secure` describes the token of a secondary, before its name.
+/// The description that `lictor secure` gives a replication token, before the name of the secondary datacenter.
 pub const REPLICATION_TOKEN: &str = "Replication to datacenter ";
 
 /// The use of a token that enrolment or `lictor secure` has created.

@@ -23,7 +23,7 @@ type Identity = Result<Arc<Caller>, TokenError>;
 pub(super) async fn identify<H: Host>(host: &H, view: &View, request: &RequestContext<'_>) -> Identity {
     let resolver = host.resolver();
     if !request.secret.is_empty() && !resolver.knows(&request.secret) {
-        // A restart empties the cache of tokens, and must not freeze the instances.
+        // A restart empties the token cache, which must not stop local instances from updating their health.
         if resolver.config().down != DownPolicy::Deny && is_of_own_registration(host, view, request).await {
             return Ok(resolver.anyone());
         }
@@ -47,7 +47,8 @@ async fn wait_for_servers<H: Host>(host: &H, request: &RequestContext<'_>) -> Op
     with_timeout(host, remaining, with_retries(host, 0, Operation::Read, attempt)).await?.ok()?
 }
 
-/// Whether a request only updates a TTL check, takes an instance out or reads its health, with the token of that registration.
+/// Whether a request only updates a TTL check, withdraws an instance or reads its health, and carries the token with
+/// which that check or instance was registered.
 async fn is_of_own_registration<H: Host>(host: &H, view: &View, request: &RequestContext<'_>) -> bool {
     let Some(action) = list_credentials(host, view, request) else { return false };
     let Answer::Credentials(credentials) = host.act(action, host.now() + CALL_TIMEOUT).await else { return false };
@@ -69,7 +70,7 @@ fn list_credentials<H: Host>(host: &H, view: &View, request: &RequestContext<'_>
     let [AgentAction::Local(change)] = &actions[..] else { return None };
     match &**change {
         Change::UpdateCheck { id, .. } => Some(AgentAction::ListCredentials(id.clone())),
-        // The token may have been deleted, so it must not end what an operator has begun.
+        // The token may have been deleted, so it must not end an operator's maintenance, even by a timed drain.
         Change::DeregisterService(id)
         | Change::ServiceMaintenance(id, Some(_))
         | Change::Drain(Drain { service_id: id, duration: None, .. }) => {
