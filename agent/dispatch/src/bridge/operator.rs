@@ -120,7 +120,7 @@ async fn start<H: Host>(host: &H, store: &Store, mut connection: Connection) -> 
     let current = store.bridge().and_then(|bridge| Consul::of(host, bridge));
     let mut phase = Phase::Running;
     match (store.bridge(), &current) {
-        // It still needs a token, to report later writes.
+        // A finished bridge still needs a valid token, to report later writes to Consul.
         (Some(bridge), Some(consul))
             if matches!(bridge.phase(), Phase::Finished(_)) && consul.verify_access().await.is_err() =>
         {
@@ -140,7 +140,7 @@ async fn start<H: Host>(host: &H, store: &Store, mut connection: Connection) -> 
     for address in &connection.addresses {
         let single = Connection { addresses: vec![address.clone()], index: 0, ..connection.clone() };
         match verify_server(host, single, current.is_some()).await {
-            // The failure of one server must not prevent a new token.
+            // One unreachable server must not keep the operator from setting a new token.
             Err(error @ BridgeError::Consul(_, ConsulError::Unreachable(_))) if known.contains(address) => {
                 result = result.or(Err(error));
             }

@@ -26,11 +26,11 @@ use std::borrow::Cow;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// Longer than Consul holds a request during an election.
+/// The timeout of a request to Consul. It is longer than Consul holds a request during an election.
 pub const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long one blocking query waits at Consul.
 const WAIT: Duration = Duration::from_secs(30);
-/// How long a request waits for the copy of a new row.
+/// How long a request waits for the bridge to copy a new row from Consul.
 pub(crate) const COPY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why a request to Consul failed, or why the bridge cannot work with that cluster.
@@ -58,17 +58,17 @@ pub struct Consul<'a, H> {
     state: &'a BridgeState,
     link: &'a Link,
     connection: Connection,
-    /// Set for the requests of a client, which wait for a connection. The bridge's own have a reserve.
+    /// Set for a client's requests, which queue for a connection. The bridge's own requests use reserved connections.
     client: Option<(Class, Requester)>,
 }
 
 impl<'a, H: Host> Consul<'a, H> {
-    /// For trying a connection, to which the results of the running bridge's probes do not apply.
+    /// A client with its own `link`, so that a connection can be tested apart from the running bridge's probes.
     pub(crate) fn trial(host: &'a H, connection: Connection, link: &'a Link) -> Option<Self> {
         Some(Self { host, state: host.state().bridge()?, link, connection, client: None })
     }
 
-    /// `None` once the bridge has stopped.
+    /// A client for this bridge's Consul cluster; `None` once the bridge has stopped.
     pub fn of(host: &'a H, bridge: &Bridge) -> Option<Self> {
         let connection = serde_json::from_str(bridge.connection().reveal()).ok()?;
         Self::trial(host, connection, &host.state().bridge()?.link)
@@ -82,8 +82,8 @@ impl<'a, H: Host> Consul<'a, H> {
         &self.connection.addresses
     }
 
-    /// No request waits for a server that falls silent, since others need its connection. One that can be repeated also
-    /// leaves a server that loses its leader.
+    /// Sends a request to one Consul server. If another server is better, gives up when this one goes silent, since
+    /// other requests need the connection. A repeatable request also gives up when this server loses its leader.
     async fn attempt(&self, address: &str, call: &Call) -> Result<Reply, SendError> {
         const SILENT: &str = "a server is silent or has no leader";
         if let Some(cause) = self.outage(call).or_else(|| self.link.avoids(address).then(|| SILENT.to_owned())) {
@@ -124,7 +124,7 @@ impl<'a, H: Host> Consul<'a, H> {
         for turn in first..first + addresses.len() {
             let result =
                 with_timeout(self.host, timeout, self.attempt(&addresses[turn % addresses.len()], &call)).await;
-            // A server without a leader responds, but is of no use.
+            // Later requests start at the next address if this server has failed, or responds without a leader.
             if !matches!(&result, Some(Ok(reply)) if reply.status != 500 || !reply.body.ends_with(b"No cluster leader"))
             {
                 self.link.turn.fetch_max(turn + 1, Relaxed);
@@ -158,7 +158,7 @@ impl<'a, H: Host> Consul<'a, H> {
         if replies.is_empty() { Err(error) } else { Ok(replies) }
     }
 
-    /// The members that any server knows, once for each. Their lists can differ for days.
+    /// The gossip members of all Consul servers, concatenated with duplicates. The servers' lists can differ for days.
     ///
     /// # Errors
     /// As [`Self::list`], if no server gives its list.
@@ -175,7 +175,7 @@ impl<'a, H: Host> Consul<'a, H> {
         if members.is_empty() { Err(error) } else { Ok(members) }
     }
 
-    /// Removes a former agent from the members of every server. Gossip would not take that to all of them.
+    /// Removes a former agent from the member list of every Consul server, since gossip would not reach all of them.
     ///
     /// # Errors
     /// If a server that knows the agent refuses, or none responds.
@@ -198,7 +198,7 @@ impl<'a, H: Host> Consul<'a, H> {
         }
     }
 
-    /// As [`Self::send`].
+    /// Sends a request like [`Self::send`], and requires a complete, successful response.
     ///
     /// # Errors
     /// Also if the response is no success, or is filtered.
@@ -247,7 +247,7 @@ impl<'a, H: Host> Consul<'a, H> {
         }
     }
 
-    /// Before 1.11, Consul filters without saying so. So the token is checked before and after a read.
+    /// Runs a read, and checks before and after it that the token sees everything. Consul before 1.11 filters silently.
     async fn unfiltered<T, E>(&self, read: impl Future<Output = Result<T, E>>) -> Result<T, ConsulError>
     where
         ConsulError: From<E>,
@@ -262,7 +262,7 @@ impl<'a, H: Host> Consul<'a, H> {
         Ok(self.get("health/state/warning", 0).await?.1)
     }
 
-    /// Checks that this is the same Consul, and that all of it is visible. Returns the version of the token.
+    /// Checks that Consul is the same cluster as before, and that the token sees all of it. Returns its `ModifyIndex`.
     pub(crate) async fn verify_access(&self) -> Result<Option<u64>, ConsulError> {
         let token = match (self.get("acl/token/self", 0).await, self.host.resolver().enabled()) {
             (Err(ConsulError::Status(401, ..)), false) if self.index().await? < self.connection.index => {
@@ -277,7 +277,7 @@ impl<'a, H: Host> Consul<'a, H> {
         if is_management(&token) { Ok(token["ModifyIndex"].as_u64()) } else { Err(ConsulError::Token) }
     }
 
-    /// When the bridge's token expires, in Unix time.
+    /// When the bridge's token expires, in ms since 1970.
     ///
     /// # Errors
     /// As [`Self::expect`].
@@ -327,7 +327,7 @@ fn success(call: &Call, reply: Reply) -> Result<Reply, ConsulError> {
     }
 }
 
-/// The token that has this secret in Consul.
+/// Reads the token with this secret from Consul.
 async fn find_token<H: Host>(host: &H, secret: &str) -> Option<Value> {
     let consul = Consul::of(host, host.view().store.bridge()?)?.for_client(Class::Read, Requester::default());
     let call = Call { token: secret.to_owned(), ..consul.call(Method::Get, "acl/token/self", &Value::Null) };
@@ -335,7 +335,7 @@ async fn find_token<H: Host>(host: &H, secret: &str) -> Option<Value> {
     serde_json::from_slice(&reply.body).ok()
 }
 
-/// Waits for the copy of a token that only Consul knows yet. Returns whether it has arrived.
+/// Waits until the bridge has copied a token that so far only Consul knows. Returns whether it has arrived.
 pub(crate) async fn await_token<H: Host>(host: &H, secret: &str) -> bool {
     let is_copied = |store: &Store| store.acl().token_by(&digest(secret)).is_some();
     find_token(host, secret).await.is_some() && await_store(host, COPY_TIMEOUT, is_copied).await

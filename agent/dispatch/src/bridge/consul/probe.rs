@@ -11,9 +11,9 @@ use std::time::Duration;
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Consul changes its limit on a reload, although older releases go on showing the former one.
+/// How often Consul's connection limit is read. A reload changes it, although older releases keep showing the old one.
 const LIMIT_INTERVAL: Duration = Duration::from_secs(10);
-/// A usual number of different blocking queries of one machine, for keys and locks.
+/// The assumed number of distinct blocking queries per machine, for keys and locks.
 const QUERIES_PER_MACHINE: usize = 10;
 
 impl<H: Host> Consul<'_, H> {
@@ -31,7 +31,7 @@ impl<H: Host> Consul<'_, H> {
             let sent = self.state.transport.send(&self.connection, address, &call);
             let result = match with_timeout(self.host, PROBE_TIMEOUT, sent).await {
                 Some(Ok(reply)) if reply.body.trim_ascii() == b"\"\"" => ProbeResult::NoLeader,
-                // A refusal too: the requests get it themselves, and at once.
+                // An error status counts as reachable too: requests then get that error themselves, without delay.
                 Some(Ok(_)) => ProbeResult::Leader,
                 Some(Err(error)) => ProbeResult::Silence(error.to_string()),
                 None => ProbeResult::Silence(super::timed_out().to_string()),
@@ -63,7 +63,7 @@ impl<H: Host> Consul<'_, H> {
         }
     }
 
-    /// Describes a limit of connections that is too low for this server's clients, or will be for so many machines.
+    /// A warning if Consul's connection limit is too low for this server's clients now, or will be for `machines`.
     pub fn shortage(&self, machines: usize) -> Option<String> {
         let (limit, capacity) = self.link.capacity()?;
         let polled = self.state.queries.polled();
@@ -78,7 +78,7 @@ impl<H: Host> Consul<'_, H> {
         })
     }
 
-    /// Why no server can serve this request, if so.
+    /// The reason why no Consul server can serve this request; `None` if one can.
     pub(super) fn outage(&self, call: &Call) -> Option<String> {
         self.link.outage(!call.params.has("stale"))
     }
@@ -91,7 +91,7 @@ impl<H: Host> Consul<'_, H> {
     }
 }
 
-/// The connections that an agent allows from one address, by its response to `agent/self`.
+/// Reads the limit of connections per client address from a Consul agent's response to `agent/self`.
 pub(crate) fn connection_limit(agent: &Value) -> Option<usize> {
     let limit = agent["DebugConfig"]["HTTPMaxConnsPerClient"].as_i64()?;
     Some(usize::try_from(limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX))

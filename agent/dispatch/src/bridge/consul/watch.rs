@@ -13,13 +13,13 @@ use lictor_base::sync::lock;
 use std::time::Duration;
 
 const POLL_INTERVAL_MIN: Duration = Duration::from_secs(1);
-/// The interval grows by this for each polled query, which limits the load on Consul.
+/// The poll interval grows by this much for each polled query, which limits the load on Consul.
 const POLL_SPACING: Duration = Duration::from_millis(5);
 /// How long a query may take to reach Consul and its response to return.
 const TRANSIT_MAX: Duration = Duration::from_secs(2);
 
 impl<H: Host> Consul<'_, H> {
-    /// `call` has neither `index` nor `wait`.
+    /// Serves a blocking query, sharing one request to Consul among equal ones. `call` has neither `index` nor `wait`.
     pub(crate) async fn watch(&self, call: &Call, wait: Wait) -> Result<Reply, SendError> {
         let token = digest(&call.token);
         let subscription = self.state.queries.subscribe(call, wait.index, token);
@@ -46,19 +46,19 @@ impl<H: Host> Consul<'_, H> {
         drop(turn);
 
         match query.change.get() {
-            // The response may have been on its way before this request arrived.
+            // A consistent read cannot share the response, which may have been sent before this request arrived.
             Some((other, reply)) if *other == token && !call.params.has("consistent") => Ok(reply.clone()),
             _ => self.send(call, TIMEOUT).await,
         }
     }
 
-    /// Waits in short steps, so that an abandoned query soon frees its connection.
+    /// Waits at Consul for a change, in short blocking queries, so that an abandoned one soon frees its connection.
     async fn await_change(&self, call: &Call, wait: Wait) -> Result<Reply, SendError> {
         let mut poll = None;
         loop {
             let started = self.host.now();
             let step = wait.until.since(started).min(WAIT);
-            // Consul adds a sixteenth.
+            // Consul adds up to a sixteenth of the wait as jitter.
             let end = started + step + step / 16 + TRANSIT_MAX;
             let mut response = None;
             if let Some(address) = self.link.begin_wait(started, end) {
@@ -89,7 +89,8 @@ impl<H: Host> Consul<'_, H> {
         }
     }
 
-    /// The holder of a lock watches its key consistently, and must see its loss within the lock-delay.
+    /// The delay between two polls of a query. Consistent queries get the shortest: the holder of a lock watches its
+    /// key with one, and must notice its loss within the lock-delay.
     fn poll_interval(&self, call: &Call) -> Duration {
         let others = if call.params.has("consistent") { 0 } else { self.state.queries.polled() };
         POLL_SPACING.saturating_mul(others.try_into().unwrap_or(u32::MAX)).max(POLL_INTERVAL_MIN)

@@ -27,8 +27,8 @@ use uuid::Uuid;
 const HOLD_MAX: Duration = Duration::from_secs(45);
 /// How often a waiting query checks whether Consul still owns the data.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// How many times the creation of a session polls for the mirror of its node. The mirror appears only once Consul has
-/// noticed that the former agent is gone.
+/// How many times a session's creation polls Consul for the mirror (the bridge's copy) of its node. The mirror appears
+/// only once Consul has noticed that the node's former agent is gone.
 const MIRROR_POLLS: u32 = 30;
 const STOPPED: &str =
     "the bridge was stopped, and this data has its home in Consul: start the bridge, or restore a snapshot";
@@ -36,14 +36,14 @@ const DIVIDED: &str = "until the move from Consul has finished, a transaction th
                        can name only such nodes, and no keys: divide it";
 const NOT_UNDERSTOOD: &str = "Consul's response is not understood";
 
-/// One attempt at a server, while Consul owns some of the data.
+/// Makes one attempt at a request on a server, while Consul still owns some of the data.
 pub(crate) async fn attempt<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Reply> {
     let current = phase(&host.view().store);
     let forwarded = match owner::of(host, request) {
         Owner::Lictor => None,
         Owner::Consul => forward(host, request, false).await,
         Owner::Copied => forward(host, request, true).await,
-        // A stopped bridge leaves only the copies.
+        // After the bridge has stopped, only the local copies can be read.
         Owner::Originals(_) if current == Some(Phase::Stopped) => None,
         // Proxies read config entries, and must not wait for the import.
         Owner::Originals(Rows::IfAvailable) if current != Some(Phase::Running) => None,
@@ -60,7 +60,7 @@ fn phase(store: &Store) -> Option<Phase> {
     store.bridge().map(|bridge| bridge.phase())
 }
 
-/// `None` if this cluster owns the data.
+/// Forwards a request to Consul; `None` if this cluster owns the data. `has_copy`: wait until the write is copied here.
 async fn forward<H: Host>(host: &H, request: &RequestContext<'_>, has_copy: bool) -> Option<Attempt<Reply>> {
     let failed = |text: &str| Some(Attempt::Done(Reply::text(500, text)));
     let is_read = request.route.only_reads();
@@ -117,7 +117,7 @@ async fn forward<H: Host>(host: &H, request: &RequestContext<'_>, has_copy: bool
     }
 }
 
-/// A function whose value changes when the row that a request has written is copied.
+/// Returns a function that reads the version of the row written by `request`. It changes when the copy arrives.
 fn copy_version(request: &RequestContext<'_>, reply: &Reply) -> impl Fn(&Store) -> Option<Index> {
     let RequestContext { call, route, rest, .. } = request;
     let row: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
@@ -155,7 +155,7 @@ fn local_plan<H: Host>(host: &H, request: &RequestContext<'_>) -> Result<Plan, R
     request.try_plan(host, &host.view(), &host.resolver().anyone())
 }
 
-/// Consul's response, or this server's own refusal.
+/// Sends a request to Consul and returns its response. The error is a response of this server instead.
 async fn exchange<H: Host>(host: &H, consul: &Consul<'_, H>, request: &RequestContext<'_>) -> Result<Reply, Reply> {
     let mut call = Call { params: request.call.params.without("token"), ..request.call.clone() };
     // Without a token, Consul's agent would use its own default one.
@@ -193,7 +193,7 @@ async fn exchange<H: Host>(host: &H, consul: &Consul<'_, H>, request: &RequestCo
     }
 }
 
-/// Converts the response for a key.
+/// Converts Consul's response for a KV key into the response of the lock sequencer route.
 fn sequencer(reply: Reply) -> Reply {
     let Ok([row]) = serde_json::from_slice::<[Value; 1]>(&reply.body) else {
         return Reply::text(500, NOT_UNDERSTOOD);
@@ -211,7 +211,7 @@ fn sequencer(reply: Reply) -> Reply {
     }
 }
 
-/// A session for the caller's node. On a mirror, it depends on the mirror's check.
+/// The body that creates a session in Consul. On a mirrored node, the mirror's check replaces `serfHealth`.
 async fn new_session<H: Host>(host: &H, consul: &Consul<'_, H>, request: &RequestContext<'_>) -> Result<Value, Reply> {
     let Plan::Write(Command::Session(SessionCommand::Create(session)), _) = local_plan(host, request)? else {
         return Err(Reply::text(500, "the session cannot be passed to Consul"));
@@ -226,7 +226,7 @@ async fn new_session<H: Host>(host: &H, consul: &Consul<'_, H>, request: &Reques
     let mut liveness = SERF_HEALTH;
     for _ in 0..MIRROR_POLLS {
         let (mirrored, _) = consul.get(&path, 0).await.map_err(|error| Reply::text(500, error.to_string()))?;
-        // A check that has just been registered, or has just recovered.
+        // Consul's mirror may lag behind a check that has just been registered, or has just recovered.
         let lags = |id: &CheckId| {
             id.as_str() != SERF_HEALTH
                 && find_check(&mirrored, id).is_none_or(|check| check["Status"] == Status::Critical.as_str())

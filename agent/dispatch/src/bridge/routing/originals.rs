@@ -15,7 +15,7 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The copy skips a state that lasts only briefly, so a client that has read it would not be woken.
+/// Maximum wait of a blocking query. The local copy may skip a brief state, whose readers would then not be woken.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
 pub(super) async fn read<H: Host>(host: &H, request: &RequestContext<'_>, rows: Rows) -> Attempt<Reply> {
@@ -61,7 +61,7 @@ fn is_unsupported(reply: &Reply) -> bool {
     reply.status == 400 || String::from_utf8_lossy(&reply.body).contains("invalid config entry kind")
 }
 
-/// The rows of each node from its home. The nodes keep their local order, which `?near` decides.
+/// Takes the rows of `own` nodes from `local`, and the others from `consul`. The local order, set by `?near`, stays.
 fn merge(local: Vec<Value>, consul: Vec<Value>, own: &BTreeSet<String>) -> Vec<Value> {
     let node = |row: &Value| {
         folded(row["Node"].get("Node").unwrap_or_else(|| &row["Node"]).as_str().unwrap_or_default()).to_string()

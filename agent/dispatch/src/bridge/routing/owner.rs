@@ -18,7 +18,7 @@ pub(super) enum Owner {
     Consul,
     /// A write to Consul, whose result is copied here.
     Copied,
-    /// A read that waits for the copy, and then takes these rows from Consul.
+    /// A read that runs on the local copy, blocking if requested, and then takes the selected rows from Consul.
     Originals(Rows),
     /// A transaction that would have to be applied in both clusters.
     Divided,
@@ -27,7 +27,7 @@ pub(super) enum Owner {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Rows {
     All,
-    /// As `All`, but the copy serves while Consul fails.
+    /// As `All`, but the local copy is served while Consul is unavailable.
     IfAvailable,
     /// The rows of the nodes that have no agent in this cluster.
     OfOtherNodes,
@@ -62,7 +62,7 @@ pub(super) fn of<H: Host>(host: &H, request: &RequestContext<'_>) -> Owner {
     if route.has(Property::CopiedRead) || (route.has(Property::OneNode) && !own_nodes(host).contains(&*folded(rest))) {
         Owner::Originals(Rows::All)
     } else if route.has(Property::ManyNodes) && !rest.eq_ignore_ascii_case("consul") {
-        // Each cluster lists only its own servers as that service.
+        // The service `consul` is excluded because each cluster lists only its own servers under it.
         Owner::Originals(Rows::OfOtherNodes)
     } else {
         Owner::Lictor
@@ -77,7 +77,7 @@ pub(super) fn own_nodes<H: Host>(host: &H) -> BTreeSet<String> {
     nodes.filter(|node| !node.is_mirror()).map(|node| node.name.folded().to_string()).collect()
 }
 
-/// Consul can read the mirrors of this cluster's nodes, but the bridge would undo a write to them.
+/// The owner of a transaction. Consul can serve reads of this cluster's nodes, but the bridge would undo a write there.
 fn of_transaction<H: Host>(host: &H, request: &RequestContext<'_>) -> Owner {
     let operations = match local_plan(host, request) {
         Ok(Plan::Write(Command::Txn(txn), _)) if txn.fence.is_none() => txn.ops,

@@ -1,8 +1,8 @@
 //! Which servers of Consul respond, and how the connections that they allow are shared.
 //!
-//! Consul limits the connections from one address. All of lictor's servers may have the same one, so each takes an equal
-//! part of what the bridge's own work leaves: half for blocking queries, a quarter for other requests, and a quarter
-//! that only renewals may use.
+//! Consul limits the connections from one address. All of lictor's servers may have the same address, so the limit,
+//! less a reserve for the bridge's own work, is divided equally among them. Each uses half of its share for blocking
+//! queries, a quarter for other requests, and keeps a quarter for session renewals.
 
 use crate::admission::state::Gate;
 use lictor_base::sync::lock;
@@ -12,13 +12,13 @@ use std::sync::Mutex;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
-/// Consul's default, which applies until a server has named its own.
+/// Consul's default limit of connections per client address, assumed until a server has reported its own.
 const DEFAULT_LIMIT: usize = 200;
-/// For the leader's own work: a blocking query for each list that it copies, and the writes of mirrors.
+/// Connections reserved for the leader: a blocking query for each list that it copies, and its writes to Consul.
 const RESERVE: usize = 48;
 const SHARE_MIN: usize = 8;
 const SHARE_MAX: usize = 4096;
-/// A frozen server is left within half of the shortest TTL of a session.
+/// The silence after which a Consul server is avoided. It keeps a failover within half of the shortest session TTL.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 /// After this time without any response, or without a leader, requests fail at once. The holder of a lock learns of its
 /// loss only from a failed query, and must do so before Consul ends its session.
@@ -29,13 +29,13 @@ const ELECTION_MAX: Duration = Duration::from_secs(10);
 pub(crate) enum ProbeResult {
     Leader,
     NoLeader,
-    /// With the cause.
+    /// The server has not responded; the text is the cause.
     Silence(String),
 }
 
 #[derive(Debug)]
 pub(crate) struct Link {
-    /// Which address is used. It rises with each failure.
+    /// The position of the address to try first, modulo their number. It rises with each failure.
     pub(crate) turn: AtomicUsize,
     /// Admits the clients' requests that do not block.
     pub(crate) gate: Gate,
@@ -44,14 +44,14 @@ pub(crate) struct Link {
 
 #[derive(Debug, Default)]
 struct State {
-    /// By address.
+    /// Consul's servers, by address.
     servers: BTreeMap<String, Server>,
     own_servers: usize,
 }
 
 #[derive(Debug, Default)]
 struct Server {
-    /// Both are sums over consecutive probes, so that a pause of this process adds little.
+    /// This and `leaderless_for` are sums over consecutive probes, so that a pause of this process adds little.
     silent_for: Duration,
     leaderless_for: Duration,
     has_no_leader: bool,
@@ -62,7 +62,7 @@ struct Server {
 }
 
 impl Server {
-    /// The higher, the more useful.
+    /// The preference for this server: 0 if it is silent, 1 if it has no leader, otherwise 2.
     fn rank(&self) -> u8 {
         if self.silent_for >= SILENCE_MAX { 0 } else { 2 - u8::from(self.has_no_leader) }
     }
@@ -73,7 +73,7 @@ impl State {
         self.servers.values().filter_map(|server| server.limit).min().unwrap_or(DEFAULT_LIMIT)
     }
 
-    /// The connections that this server may open to each of Consul's.
+    /// How many connections this server may open to each Consul server.
     fn share(&self) -> usize {
         (self.limit().saturating_sub(RESERVE) / self.own_servers.max(1)).clamp(SHARE_MIN, SHARE_MAX)
     }
@@ -92,12 +92,12 @@ impl Default for Link {
 }
 
 impl Link {
-    /// The lowest limit of connections with which a bridge starts.
+    /// The lowest connection limit of Consul with which a bridge starts, for this many lictor servers.
     pub(crate) const fn limit_min(own_servers: usize) -> usize {
         RESERVE + own_servers * SHARE_MIN
     }
 
-    /// Forgets the results of probes, which may have used other credentials.
+    /// Sets the addresses of Consul's servers, and forgets the probes' results, which may be for other credentials.
     pub(crate) fn reset(&self, addresses: &[String]) {
         let servers = &mut lock(&self.state).servers;
         let mut former = std::mem::take(servers);
@@ -113,7 +113,7 @@ impl Link {
         }
     }
 
-    /// `duration`: the time since the last probe of this server.
+    /// Records the result of a probe. `duration` is the time since the last probe of this server.
     pub(crate) fn record_probe(&self, address: &str, result: ProbeResult, duration: Duration) {
         self.update(address, |server| {
             let has_leader = matches!(result, ProbeResult::Leader);
@@ -132,7 +132,7 @@ impl Link {
         self.update(address, |server| server.limit = Some(limit));
     }
 
-    /// Divides the limit among so many servers of this cluster.
+    /// Divides Consul's connection limit among this many lictor servers.
     pub(crate) fn divide(&self, own_servers: usize) {
         let mut state = lock(&self.state);
         state.own_servers = own_servers;
@@ -145,7 +145,7 @@ impl Link {
         (state.share() < SHARE_MAX).then(|| (state.limit(), state.share() / 2 * state.servers.len()))
     }
 
-    /// Whether another server is more useful.
+    /// Whether another Consul server is in a better state than the one at `address`.
     pub(crate) fn avoids(&self, address: &str) -> bool {
         lock(&self.state).avoids(address)
     }
@@ -154,7 +154,7 @@ impl Link {
         lock(&self.state).servers.get(address).is_some_and(|server| server.rank() == 0)
     }
 
-    /// Why no server can serve a request, if so.
+    /// The reason why no Consul server can serve a request; `None` if one can.
     pub(crate) fn outage(&self, needs_leader: bool) -> Option<String> {
         let servers = &lock(&self.state).servers;
         let first = servers.values().next()?;
@@ -165,7 +165,7 @@ impl Link {
         is_leaderless.then(|| "none of its servers has a leader".to_owned())
     }
 
-    /// The address of a server that has room for a blocking query. The room is taken until `end`, or [`Self::end_wait`].
+    /// Reserves a slot for a blocking query until `end` or [`Self::end_wait`], and returns the address of its server.
     pub(crate) fn begin_wait(&self, now: Instant, end: Instant) -> Option<String> {
         let mut state = lock(&self.state);
         for server in state.servers.values_mut() {

@@ -53,14 +53,14 @@ pub struct BridgeState {
 pub struct Findings {
     pub machines: Option<Machines>,
     pub compared: Option<Instant>,
-    /// By the part of the bridge that has found them.
+    /// The current problems, by the name of the bridge's component that has found them.
     pub problems: BTreeMap<String, Vec<String>>,
     pub notices: Vec<String>,
-    /// `None` while they are not known.
+    /// The reasons why the migration cannot finish yet; `None` while they are not known.
     pub blockers: Option<Vec<String>>,
     pub warning: Option<String>,
     pub last_error: Option<String>,
-    /// An operator has allowed the next comparison to remove most mirrors.
+    /// Whether an operator has allowed the next comparison of the clusters to remove most of the mirrored nodes.
     pub is_confirmed: bool,
 }
 

@@ -7,17 +7,17 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, OnceLock};
 
-/// The path, the parameters and the index.
+/// Identifies a query by its path, parameters and index.
 type Key = (String, String, u64);
 
 #[derive(Default)]
 pub(crate) struct Queries {
-    /// With the number of their clients.
+    /// The shared queries, each with the number of its clients.
     shared: Mutex<BTreeMap<Key, (Arc<Query>, usize)>>,
     polled: AtomicUsize,
 }
 
-/// Without the tokens.
+/// Omits the queries, which contain tokens.
 impl std::fmt::Debug for Queries {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Queries").finish_non_exhaustive()
@@ -26,11 +26,11 @@ impl std::fmt::Debug for Queries {
 
 #[derive(Default)]
 pub(crate) struct Query {
-    /// The digest of the first client's token, until a request of any client fails.
+    /// The digest of the first client's token, which is not checked at Consul again. Cleared when any request fails.
     pub(crate) accepted_token: Mutex<Option<[u8; 32]>>,
     /// Held by the client whose request waits at Consul.
     pub(crate) turn: futures_util::lock::Mutex<()>,
-    /// The response with a later index, and the digest of the token that has got it.
+    /// The first response with a higher index, and the digest of the token with which it was read.
     pub(crate) change: OnceLock<([u8; 32], Reply)>,
 }
 
@@ -41,15 +41,15 @@ pub(crate) struct Subscription<'a> {
     pub(crate) query: Arc<Query>,
 }
 
-/// Counts a query as polled until it is dropped.
+/// A guard that counts a query in `Queries::polled` until it is dropped.
 pub(crate) struct Poll<'a>(&'a Queries);
 
 impl Queries {
-    /// `call` has neither `index` nor `wait`.
+    /// Adds a client to the equal query that is waiting, or creates one. `call` has neither `index` nor `wait`.
     pub(crate) fn subscribe(&self, call: &Call, index: u64, token: [u8; 32]) -> Subscription<'_> {
         let key = (call.path.clone(), call.params.encode(), index);
         let mut shared = lock(&self.shared);
-        // A response that is older than the request may lack a later write.
+        // Do not join a query that already has its response, which may lack a later write.
         let current = shared.remove(&key).filter(|(query, _)| query.change.get().is_none());
         let create = || Arc::new(Query { accepted_token: Mutex::new(Some(token)), ..Query::default() });
         let (query, clients) = current.unwrap_or_else(|| (create(), 0));
