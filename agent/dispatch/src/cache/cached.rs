@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// How long to wait for the servers before a cached response is served instead.
 const FALLBACK_TIMEOUT: Duration = Duration::from_millis(3500);
-/// The timeout is extended so that a large response can arrive at this rate, in bytes per second.
+/// `FALLBACK_TIMEOUT` is extended so that a large response can arrive at this rate, in bytes per second.
 const RATE_MIN: usize = 100_000;
 /// How often a blocking query that waits on the cache tries the servers.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,8 +1,9 @@
 //! The rows behind DNS answers, as the agent's DNS token may see them.
 //!
 //! A server uses its own state, and confirms it with a quorum when it is too old. A client agent uses the client cache.
-//! Rows that no leader has confirmed lately get the agent's own registrations as they are now. So do rows that lack
-//! one of its withdrawals: to apply only that would empty a service whose new instance they lack too.
+//! The agent's current registrations are overlaid on rows that no leader has confirmed lately, and on rows that still
+//! list an instance which the agent has withdrawn. Only removing that instance could empty a service, since such rows
+//! may also lack its replacement.
 
 use super::outage::{self, KnownRows};
 use super::remote;
@@ -28,28 +29,28 @@ use std::time::Duration;
 const FRESH_TIMEOUT: Duration = Duration::from_millis(900);
 /// Maximum time that an outdated server waits for the leader's rows before it uses its own.
 const LEADER_TIMEOUT: Duration = Duration::from_millis(300);
-/// Maximum time that a client agent waits for a node that another view contains.
+/// Maximum time that a client agent waits for a node's view before it takes the node from another cached view.
 const KNOWN_NODE_TIMEOUT: Duration = Duration::from_millis(500);
-/// Maximum time that a client agent waits for a view that was current until its own write.
+/// Maximum time that a client agent waits for a fetch after its own write, before it serves the view from before that.
 const OWN_WRITE_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// The store for one answer.
+/// The catalog rows from which one DNS answer is built.
 pub struct DnsRows {
     origin: Origin,
     restriction: Option<Restriction>,
     age: Duration,
-    /// `None` if they include registrations that the catalog may lack.
+    /// The version of the rows; `None` if they include local registrations that the catalog may lack.
     version: Option<u64>,
     is_incomplete: bool,
 }
 
-/// What a server's token may see of its replica.
+/// The filter that limits a server's replica to the rows that its DNS token may see.
 struct Restriction {
     scope: Scope,
     permissions: Permissions,
-    /// Another token sees other rows.
+    /// A hash of the token. It is mixed into the rows' version, since another token sees other rows.
     token_hash: u64,
-    /// A copy of those rows, for a reader that does not apply the permissions itself.
+    /// A filtered copy of the rows, made on demand for a reader that does not apply the permissions itself.
     part: OnceLock<Box<Store>>,
 }
 
@@ -75,7 +76,7 @@ impl DnsRows {
         Some((self.origin.store(), &self.restriction.as_ref()?.permissions))
     }
 
-    /// Differs whenever the rows do. `None` unless they are the catalog's current ones.
+    /// A version that changes whenever the rows do; `None` if they are stale or include local registrations.
     pub fn fresh_version(&self) -> Option<u64> {
         if self.is_stale() { None } else { Some(self.version? ^ self.token_hash()) }
     }
@@ -218,7 +219,7 @@ impl<'a, H: Host> DnsLookup<'a, H> {
     async fn fetch_at_client(&self, scope: &Scope) -> Option<DnsRows> {
         let Self { host, state, max_age } = *self;
         let mut fetch = pin!(state.cache().fetch(host, scope, max_age));
-        // It takes seconds to notice that servers are silent. Other views have all of a node, but not of a service.
+        // Noticing silent servers takes seconds, so fall back early. Other views hold a whole node, but not a service.
         let is_node = matches!(scope, Scope::Node(_));
         let has_written = state.cache().lock().recent_write(host.now()).is_some();
         if is_node || has_written {
@@ -274,7 +275,7 @@ impl<'a, H: Host> DnsLookup<'a, H> {
         Ok(self.with_own_rows(scope, rows))
     }
 
-    /// Applies the agent's own registrations to rows that are stale, or that may lack one of its withdrawals.
+    /// Overlays the agent's own registrations on rows that are stale, or that still list an instance it has withdrawn.
     fn with_own_rows(&self, scope: &Scope, rows: DnsRows) -> DnsRows {
         let Self { host, state, .. } = *self;
         let store = rows.origin.store();

@@ -46,7 +46,7 @@ impl Staleness {
 }
 
 impl ClientCache {
-    /// Switches the cache to the current DNS token. It is read under the lock, so that a newer one is never undone.
+    /// Returns the current DNS token, and switches the cache to it. Reading it under the lock prevents switching back.
     pub(crate) fn token<H: Host>(&self, host: &H) -> String {
         let mut entries = self.lock();
         let token = host.resolver().secret_for_dns();
@@ -54,11 +54,11 @@ impl ClientCache {
         token
     }
 
-    /// How to get a view that is at most this old.
+    /// Decides whether to serve, fetch or wait for a view that is at most `max_age` old.
     pub(super) fn decide<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Decision {
         let lookup = lookup(host, scope, max_age);
         let decision = self.lock().decide(lookup, Connectivity::Online);
-        // A hit must not wait for the table of servers.
+        // Return a cache hit without taking the lock of the server table.
         if matches!(decision, Decision::Serve(_)) {
             return decision;
         }
@@ -160,11 +160,11 @@ impl ClientCache {
             let request = ViewRequest { sent, scope: scope.clone(), token: token.clone().into(), max_age };
             let response = link.send(&request, READ_TIMEOUT).await;
             match &response {
-                // Behind a load balancer, the subscription may have another server at the same address.
+                // Only with gossip: behind a load balancer, the subscription may reach another server at this address.
                 Ok((update, _)) if update.stamp.age.is_zero() && host.facts().config.gossips => {
                     self.lock().note_current(server, Instant(sent))
                 }
-                // It may be too large to arrive in time. A subscription waits for it.
+                // The view may be too large to arrive within the timeout, so let the subscription deliver it.
                 Err(RpcError::Lost) if may_subscribe => self.want(|entries| entries.want(scope.clone(), host.now())),
                 Err(RpcError::Lost) => self.lock().fetches.note_lost(scope),
                 _ => {}
@@ -186,7 +186,7 @@ impl ClientCache {
             }
         };
 
-        // Without a fresh view, the caller decides on `newest`.
+        // Ignore failures: without a fresh view, the caller decides whether to use `newest`.
         let _ = servers::send(host, Policy::read(Urgency::Caller), request, judge).await;
     }
 

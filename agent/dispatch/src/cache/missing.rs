@@ -24,17 +24,17 @@ const DELAY_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Admission {
-    /// Fetch it, and refund the charge if it exists.
+    /// Fetch the name and charge the rate limit. The charge is refunded if the name exists.
     Charged,
-    /// Fetch it without a charge.
+    /// Fetch the name without charging the rate limit.
     Exists,
-    /// Answer that it does not exist, without a fetch.
+    /// Answer that the name does not exist, without a fetch.
     Missing,
     /// The rate limit is exceeded.
     Refused,
 }
 
-/// Decides on the fetch of a name of this datacenter that is not known to exist.
+/// Applies the rate limit to the fetch of a name of this datacenter that is not known to exist.
 pub(super) async fn admit<H: Host>(host: &H, cache: &ClientCache, scope: &Scope, max_age: Duration) -> Admission {
     let fetch = &Fetch::View(scope.clone());
     if cache.lock().fetches.charge(fetch, host.now(), Duration::ZERO).is_some() {

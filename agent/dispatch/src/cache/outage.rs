@@ -1,5 +1,5 @@
-//! The rows for a DNS answer while no leader confirms any: what the servers last said, with the agent's own
-//! registrations as they are now.
+//! The rows for a DNS answer while no leader confirms any: the last cached rows, overlaid with the agent's current
+//! registrations.
 //!
 //! Registrations that the servers have denied are left out. Only nodes are taken from the views of other names.
 
@@ -11,7 +11,7 @@ use lictor_catalog::{Scope, Store};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The age of rows that no leader has confirmed. Only a `max_stale` meant as unlimited accepts it.
+/// The age assumed if no leader has ever confirmed a state. Only a `max_stale` meant as unlimited accepts it.
 const UNKNOWN_AGE: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// What a client agent knows about a scope.
@@ -21,7 +21,7 @@ pub(super) struct KnownRows {
     pub(super) is_incomplete: bool,
 }
 
-/// `view` is the scope's own view, if that may be served. `None` if nothing is known.
+/// The best rows for a scope during an outage; `None` if nothing is known. `view` is its cached view, if servable.
 pub(super) fn known_rows<H: Host>(
     host: &H,
     cache: &ClientCache,
@@ -31,13 +31,13 @@ pub(super) fn known_rows<H: Host>(
 ) -> Option<KnownRows> {
     let has_acls = host.resolver().enabled();
     let mut entries = cache.lock();
-    // The token of a prepared query may see nodes that are missing for the DNS token.
+    // With ACLs, skip prepared queries: their tokens may see nodes that look removed to the DNS token.
     if let Some(view) = &mut view
         && !(has_acls && matches!(scope, Scope::Prepared(_)))
     {
         entries.drop_removed_nodes(scope, view);
     }
-    // The view of a node's name has one row, while several nodes and services may share an address.
+    // Only the answer for a node name is complete without its view: several nodes and services may share an address.
     let is_incomplete = view.is_none() && !matches!(scope, Scope::Node(_));
     let node = match scope {
         Scope::Node(_) => entries.newer_node(scope, host.now()),

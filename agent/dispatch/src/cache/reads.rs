@@ -31,7 +31,7 @@ use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 const EXECUTE: &str = "/v1/query/{id}/execute";
-/// The parameters on which cached responses depend. Any other one makes no new entry, such as a client's timestamp.
+/// The query parameters that are part of a cached response's key. Others, such as a client's timestamp, are ignored.
 const SELECTORS: [&str; 19] = [
     "by",
     "compile-dc",
@@ -138,12 +138,12 @@ impl<'a, H: Host> CacheableRead<'a, H> {
         };
 
         let limits = AgeLimits::of(call).ok()?;
-        // Other reads update an existing entry too, so that a later stale read does not go back behind what they have
-        // shown.
+        // Uncached reads update an existing entry too, so that a later stale read never shows an older state than they
+        // did.
         (limits.allows_cache() || entries(host).has_response(&key)).then_some(Self { host, request, key, limits })
     }
 
-    /// A response that needs no server.
+    /// The cached response, if it is current enough to be served without contacting a server.
     pub(crate) fn current(&self) -> Option<Reply> {
         let Self { host, limits, .. } = self;
         let acl = host.resolver().config();
@@ -175,8 +175,8 @@ impl<'a, H: Host> CacheableRead<'a, H> {
         is_current.then(|| self.with_age(reply, age, refresh != Some(Refresh::Failing)))
     }
 
-    /// Limits subscriptions to names that are seen for the first time. They may be random, and too many of those would
-    /// restart the subscription of the real ones.
+    /// Whether to subscribe to this scope. Names that are seen for the first time are rate limited: they may be random,
+    /// and too many of those would restart the subscription of the real ones.
     fn may_subscribe(&self, scope: &Scope) -> bool {
         let mut entries = entries(self.host);
         entries.has_response(&self.key)
@@ -202,7 +202,7 @@ impl<'a, H: Host> CacheableRead<'a, H> {
             .or_else(|| Some(row_count(&self.last_view()?.1.store) * ROW_BYTES))
     }
 
-    /// What the client gets for a server's response: the cache may be ahead of a server that is cut off.
+    /// Chooses between a server's response and the cached one, which may be newer if that server is cut off.
     pub(crate) fn newest(&self, reply: Reply) -> Reply {
         let meta = ResponseMeta::of(&reply);
         if meta.kind != ResponseKind::Success {
@@ -234,11 +234,11 @@ impl<'a, H: Host> CacheableRead<'a, H> {
             ResponseKind::ClientError => return,
             ResponseKind::NotFound | ResponseKind::TokenError | ResponseKind::Denial => None,
             ResponseKind::Success | ResponseKind::ServerError => {
-                // Also after an error, such as that of another datacenter: the token may be gone.
+                // Resolve the token also after a server error, such as another datacenter's: it may have been deleted.
                 if meta.kind == ResponseKind::ServerError || !self.has_recent_permissions() {
                     let _ = Box::pin(authorize::resolve(host, &host.view(), &request.secret)).await;
                 }
-                // A failover without a result is definite only about the datacenters that responded.
+                // An empty result of a failover says nothing about the datacenters that did not respond.
                 let is_incomplete = reply.header(MISSING).is_some();
                 let may_still_hold = || self.response().is_some_and(|(last, _)| supersedes(&last, reply));
                 if meta.kind == ResponseKind::ServerError || (is_incomplete && may_still_hold()) {
@@ -304,7 +304,7 @@ impl<'a, H: Host> CacheableRead<'a, H> {
         ))
     }
 
-    /// As [`Self::view_read`], if the result is what a server would respond. Views lack the definitions of checks.
+    /// As [`Self::view_read`], but only if the view gives the same result as a server. Views lack check definitions.
     fn exact_view_read(&self) -> Option<(Scope, Read)> {
         if self.host.resolver().enabled() {
             return None;
@@ -320,7 +320,7 @@ impl<'a, H: Host> CacheableRead<'a, H> {
         (!lacks_definitions(&scope)).then_some((scope, read))
     }
 
-    /// The view that has all rows of this read.
+    /// The scope of a view that has all rows of this read, and the parsed read; `None` if no view has them.
     fn view_read(&self) -> Option<(Scope, Read)> {
         let Self { host, request, .. } = *self;
 

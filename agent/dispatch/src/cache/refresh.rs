@@ -18,7 +18,7 @@ use std::time::Duration;
 use tokio::sync::futures::OwnedNotified;
 
 const RETRY: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(3));
-/// Limits the traffic for a result that changes constantly, in bytes per second.
+/// Maximum traffic of one refresh, in bytes per second. It limits a result that changes constantly.
 const RATE_MAX: u32 = 4_000_000;
 
 /// Keeps the responses of `?cached` reads current, with one blocking query for each.
@@ -44,7 +44,7 @@ async fn run_all<K, F: Future>(take_new: impl Fn() -> (Vec<K>, OwnedNotified), s
     }
 }
 
-/// Returns once the response is no longer cached, or no longer read.
+/// Keeps one cached response current, until it is evicted or no longer read.
 async fn refresh<H: Host>(host: &H, cache: &ClientCache, key: ReadKey) {
     let mut cursor = Cursor::new(RETRY);
     let mut state = Refresh::Waiting;
@@ -59,7 +59,7 @@ async fn refresh<H: Host>(host: &H, cache: &ClientCache, key: ReadKey) {
                 cursor.advance(meta.index);
                 if meta.is_outdated() { Refresh::Failing } else { Refresh::Waiting }
             }
-            // The servers work, so clients can ask them.
+            // The servers are available but refuse the read, so stop refreshing and let clients ask them directly.
             Some((meta, _)) if meta.kind != ResponseKind::ServerError => return cache.lock().refreshes.end(&key),
             _ => {
                 cursor.fail(&mut host.rng());
@@ -69,7 +69,7 @@ async fn refresh<H: Host>(host: &H, cache: &ClientCache, key: ReadKey) {
     }
 }
 
-/// One response, and the size of its body.
+/// Sends one query of a refresh, and returns the metadata of the response and the size of its body.
 async fn query<H: Host>(host: &H, key: &ReadKey, index: Option<u64>) -> Option<(ResponseMeta, usize)> {
     let mut call = key.call();
     if let Some(index) = index {

@@ -44,7 +44,7 @@ fn may_be_federated<H: Host>(host: &H) -> bool {
     members.iter().any(was_federated) || !members.iter().any(|member| member.is_live() && member.is_server())
 }
 
-/// Rows that need no request. `Ok(None)`: they must be [fetched](fetch).
+/// The cached rows, if they can be served without a request. `Ok(None)`: they must be [fetched](fetch).
 ///
 /// # Errors
 /// [`WanError::Unknown`] if there certainly is no such datacenter. Without federation, that includes the local one.
@@ -130,7 +130,7 @@ pub(super) async fn fetch<H: Host>(
     }
 }
 
-/// The result of the first fetch that is recent enough.
+/// Joins or starts fetches of `key` until one returns a result that is at most `max_age` old.
 async fn shared_result<H: Host>(
     host: &H,
     cache: &ClientCache,
@@ -160,12 +160,12 @@ pub(crate) async fn complete<H: Host>(host: &H, cache: &ClientCache, fetch: Arc<
         && let Some((last, age)) = &last
         && rows.equals(last)
     {
-        // A server that is cut off must not make them older.
+        // The rows are unchanged, so a response from a server that is cut off must not increase their age.
         rows.source_age = rows.source_age.min(last.age_after(*age));
     }
 
     if let Some((last, _)) = last.filter(|(last, _)| result.as_ref().is_ok_and(|rows| rows.precedes(last))) {
-        // A server is cut off, or the datacenter was rebuilt. Only its leader can tell which.
+        // The index has fallen: a server is cut off, or the datacenter was rebuilt. Only its leader can tell which.
         result = request(host, &fetch, &token, Duration::ZERO).await.or_else(|error| match error {
             WanError::Denied(_) => Err(error),
             _ => Ok(RemoteRows { is_stale: true, ..last }),

@@ -35,7 +35,7 @@ const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_s
 const POLICY: Policy<'_> = Policy { prefer: Prefer::Assigned, ..Policy::read(Urgency::Background) };
 /// How often the cache is persisted while its rows change.
 const SAVE_INTERVAL: Duration = Duration::from_secs(60);
-/// After this many intervals it is persisted anyway, for the times of confirmation.
+/// After this many intervals the cache is persisted even without changes, to save the times of confirmation.
 const SAVE_ALWAYS_EVERY: u32 = 10;
 
 /// An agent that can open subscriptions.
@@ -53,7 +53,7 @@ struct Connection<S> {
     token: String,
     /// The agent's cluster when it chose this server.
     cluster: Option<Lineage>,
-    /// The age of the server's state at the start.
+    /// The age of the server's state when the subscription was opened.
     age: Duration,
 }
 
@@ -76,7 +76,7 @@ async fn subscribe<H: Subscriber>(host: &H, cache: &ClientCache) {
                     continue;
                 }
             }
-            // The other servers have not been tried.
+            // Not a failure yet: the other servers have not been tried.
             Err(RpcError::Unserved(reason))
                 if reason == Unserved::Busy || !servers::table(host).may_fail_over(host.now()) => {}
             Err(_) => servers::table(host).home.subscription = SubscriptionState::Failed,
@@ -85,7 +85,8 @@ async fn subscribe<H: Subscriber>(host: &H, cache: &ClientCache) {
     }
 }
 
-/// Returns when a subscription has ended without a successor, with a better server if it has found one.
+/// Runs a subscription until it ends, moving it to the assigned server when possible. Returns a better server for the
+/// next subscription, if one was found.
 async fn stay_subscribed<H: Subscriber>(
     host: &H,
     cache: &ClientCache,
@@ -94,7 +95,7 @@ async fn stay_subscribed<H: Subscriber>(
     let better_server = loop {
         let server = connection.server;
         servers::table(host).set_subscribed(server);
-        // Boxed, since both are large.
+        // Boxed, since both futures are large.
         let updates = Box::pin(receive_updates(host, cache, connection));
         match select(updates, Box::pin(return_home(host, cache, server))).await {
             Either::Left((Ok(better_server), _)) => break better_server,
@@ -111,7 +112,7 @@ async fn stay_subscribed<H: Subscriber>(
     let mut table = servers::table(host);
     table.home.subscription = SubscriptionState::Connecting;
     table.home.heartbeat = None;
-    // Requests that come before the next subscription already go to its server.
+    // Choose the next subscription's server now, so that requests in the meantime already go to it.
     table.home.current = better_server.or_else(|| Some(table.choose(&POLICY, &open, &[], host.now())?.key.server));
     better_server
 }
@@ -160,8 +161,8 @@ async fn connect<H: Subscriber>(
     attempts.await
 }
 
-/// A server that has a leader, or has lost it much later than `own`, whose state has this age. The others are only
-/// probed, since a connection cannot be used again after a subscription.
+/// Finds a server that has a leader, or has lost it much later than `own`, whose state is `age` old. The others are
+/// only probed, since a connection cannot be used again after a subscription.
 async fn find_better_server<H: Host>(host: &H, own: SocketAddr, age: Duration) -> Option<SocketAddr> {
     let is_better = |other: Registration| other.stamp.age < OUTDATED_AFTER || other.stamp.age + OUTDATED_AFTER < age;
     let judge = |(server, response)| if is_better(response) { Verdict::Accept(server) } else { Verdict::Next };
@@ -207,7 +208,7 @@ async fn open<H: Subscriber>(
     let server = link.server();
     let cluster = lineage(host);
     let token = cache.token(host);
-    // A subscription that a server ends because it has not caught up would cost the connection.
+    // Probe first: a server that has not caught up would end the subscription, and the connection with it.
     link.registration(CONNECT_TIMEOUT).await?;
     let mut stream = host.subscribe(server, &token).await?;
     let sent = cache.lock().next_request(host.now());
@@ -223,8 +224,8 @@ async fn open<H: Subscriber>(
     Ok(Connection { server, stream, token, cluster, age: greeting.stamp.age })
 }
 
-/// Sends watches and heartbeats and admits the responses, until another subscription is due. Returns the server for
-/// that one, if it has found a better one.
+/// Sends watches and heartbeats, and applies the responses, until a new subscription is needed. Returns a better server
+/// for that one, if it has found any.
 async fn receive_updates<H: Subscriber>(
     host: &H,
     cache: &ClientCache,
@@ -236,7 +237,7 @@ async fn receive_updates<H: Subscriber>(
     cache.lock().follow_another();
 
     let mut next_regular = host.now();
-    // When the next heartbeat is due or, while one is in flight, when the server counts as failed.
+    // The heartbeat in flight. `deadline` is when it times out or, without one, when the next is due.
     let mut in_flight = None;
     let mut deadline = host.now();
     let mut buffered = 0;
@@ -264,7 +265,7 @@ async fn receive_updates<H: Subscriber>(
         let heartbeat =
             if in_flight.is_none() { cache.lock().next_heartbeat(server, is_due, host.now()) } else { None };
         if is_due || heartbeat.is_some() {
-            // A large update would never cross a slow link if it were started again.
+            // Keep waiting while bytes arrive: a large update would never cross a slow link if it were restarted.
             let is_arriving = stream.buffered() > buffered;
             buffered = stream.buffered();
             if let Some(sent) = heartbeat {
@@ -298,7 +299,7 @@ async fn receive_updates<H: Subscriber>(
         }
 
         let update = heartbeats::for_cache(update);
-        // The views are dropped then, and only the end of the subscription cancels their watches.
+        // An unknown token drops the views, and only ending the subscription cancels their watches.
         let abandons_watches = update.content == Content::UnknownToken && !cache.lock().is_empty();
         cache.admit(host, &token, update, rows);
 

@@ -24,10 +24,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// How long a watch waits at least before it is evaluated again. With ACLs and without heartbeats it is their TTL, so
-/// that changed policies apply.
+/// Minimum time before an unchanged watch is evaluated again. With ACLs and without heartbeats, the token TTL is used
+/// instead, so that changed policies apply.
 const REEVALUATE: Duration = Duration::from_secs(600);
-/// The lower bound of that time, as the TTL may be 0.
+/// Minimum time before a watch is evaluated again if the token TTL decides that, since the TTL may be 0.
 const REEVALUATE_MIN: Duration = Duration::from_secs(1);
 /// Maximum number of open requests of one subscriber: twice the number of views that it caches.
 pub(crate) const WATCHES_MAX: usize = 8192;
@@ -37,7 +37,7 @@ fn stamp<H: Host>(host: &H, view: &View, age: Duration) -> Stamp {
     Stamp { history, index: Some(view.store.index()), age }
 }
 
-/// Content, and the state that it was read from.
+/// An unencoded response to a fetch, watch or heartbeat, with the server state that it was read from.
 struct Response {
     view: Arc<View>,
     content: Content,
@@ -70,10 +70,10 @@ pub(crate) async fn fetch<H: Host>(host: &H, request: ViewRequest) -> Result<Byt
     let ViewRequest { sent, scope, token, max_age } = request;
     let (view, age) = recent_view(host, max_age).await?;
     if scope.estimate_size(&view.store) >= host.state().thresholds.large {
-        // The hub has this state or a later one, and shares the work between agents.
+        // Evaluate a large view in the blocking-query hub, which has this state or a later one, and shares the work.
         let watch = WatchedView { scope: scope.clone(), known: None };
         let response = next_change(host, &watch, token.reveal(), None).await;
-        // Agents depend on fetches when there is no room for their watches.
+        // If the hub is full, evaluate the view below: agents depend on fetches when their watches are refused.
         if let Some(response) = response.filter(|response| !matches!(response.content, Content::Overloaded(_))) {
             return Ok(response.encode(host, token.reveal(), sent, age));
         }
@@ -107,14 +107,14 @@ pub(crate) fn registration<H: Host>(host: &H, node: Option<&str>) -> Result<Regi
 /// What the watches of one subscription share with its heartbeats.
 #[derive(Default)]
 struct Watches {
-    /// One has begun to wait since the last heartbeat, and the hub may not have evaluated it yet.
+    /// Whether a watch has begun to wait since the last heartbeat, so that the hub may not have evaluated it yet.
     has_new_waiter: AtomicBool,
     /// Notified when a heartbeat finds that the ACLs have changed.
     acl_change: Notify,
 }
 
-/// Serves a subscription, until the stream fails or this server cannot serve it. `heartbeat` gives the
-/// content for one.
+/// Serves a subscription, until the stream fails or this server cannot serve it. `heartbeat` builds the content of the
+/// response to a heartbeat.
 pub async fn subscription<H: Host>(
     host: &H,
     token: &str,
@@ -155,7 +155,7 @@ pub async fn subscription<H: Host>(
                             acl_index = view.store.acl().index();
                             shared.acl_change.notify_waiters();
                         }
-                        // Read now, so that the watches that the hub has woken by then run before this heartbeat.
+                        // Check this now, so that the watches that the hub has already woken run before this heartbeat.
                         let is_settled = host.state().has_hub_passed(view.applied);
                         Either::Right(async move { Some((sent, confirm(host, view, is_settled, shared).await?)) })
                     }
@@ -186,7 +186,7 @@ async fn confirm<H: Host>(host: &H, view: Arc<View>, is_settled: bool, watches: 
     if !view.caught_up {
         return None;
     }
-    // A subscriber has one heartbeat in flight, so the last one's wait is over.
+    // The flag can be reset: a subscriber has one heartbeat in flight, so the previous barrier has completed.
     if watches.has_new_waiter.swap(false, Ordering::Relaxed) || !is_settled {
         // When this returns, the hub has woken every watch that `view` changes.
         wait(host, Subject::Barrier, 0, Permissions::default(), Duration::ZERO).await.ok()?;
@@ -217,7 +217,7 @@ async fn next_change<H: Host>(
     let acl = host.resolver().config();
     // Heartbeats notice changed ACLs, but not that the token of a prepared query has expired.
     let needs_ttl = acl.enabled && (subscription.is_none() || matches!(scope, Scope::Prepared(_)));
-    // Watches that began together must not all end together.
+    // Add jitter, so that watches that began together do not all end together.
     let timeout = if needs_ttl { acl.ttl.max(REEVALUATE_MIN) } else { REEVALUATE + host.rng().span(REEVALUATE) };
 
     let current_permissions = || authorize::permissions_for_scope(host, &host.view(), scope, token);

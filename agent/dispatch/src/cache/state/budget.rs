@@ -17,7 +17,7 @@ pub(super) const BUDGET: Usage = Usage { entries: 4096, bytes: 64 << 20 };
 pub(super) const MISSING_BUDGET: Usage = Usage { entries: 1024, bytes: 4 << 20 };
 /// Estimated memory of a node, an instance or a check in a view.
 pub(crate) const ROW_BYTES: usize = 1024;
-/// An eviction frees this fraction of the budget, so that the next insertions need none.
+/// An eviction frees the budget divided by this, so that the next insertions need no eviction.
 const HEADROOM_DIVISOR: usize = 32;
 
 pub(super) trait Entry {
@@ -40,7 +40,7 @@ pub(super) struct Usage {
 #[derive(Debug)]
 pub(super) struct Table<K, V> {
     map: HashMap<K, V>,
-    /// Indexed by [`Entry::is_missing`].
+    /// The totals of the entries for existing names (index 0) and for missing names (index 1).
     usage: [Usage; 2],
 }
 
@@ -94,10 +94,10 @@ impl<K: Clone + Eq + Hash, V: Entry> Table<K, V> {
     }
 }
 
-/// Selects one of the two limits.
+/// Selects the quantity to limit: the number of entries, or their bytes.
 type Measure = fn(Usage) -> usize;
 
-/// An entry. They sort in the order of eviction.
+/// A cache entry that could be evicted. Candidates sort in the order of eviction.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Candidate {
     serves_outage: bool,
@@ -106,7 +106,7 @@ struct Candidate {
     size: usize,
 }
 
-/// The entries of DNS, or of one token. They sort by size.
+/// The cache entries of one owner: DNS, or one token. Holders sort by their total size.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Holder {
     size: usize,

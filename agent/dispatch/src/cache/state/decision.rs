@@ -10,7 +10,7 @@ use std::time::Duration;
 /// How long a negative result is cached without a subscription.
 pub(crate) const MISSING_TTL: Duration = Duration::from_secs(1);
 
-/// Whether the permissions with which content was filtered still apply.
+/// The inputs for deciding whether the permissions with which cached content was filtered still apply.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Validity {
     pub(crate) unix_ms: u64,
@@ -21,7 +21,7 @@ pub(crate) struct Validity {
 }
 
 impl Validity {
-    /// For content of this age, which counts as confirmed for `ttl`.
+    /// Whether content of this `age` may be served, if a confirmation by a leader lasts for `ttl`.
     pub(crate) fn allows(self, age: Duration, ttl: Duration) -> bool {
         !self.denies_unconfirmed || age < ttl
     }
@@ -42,7 +42,7 @@ pub(crate) enum Decision {
     /// The running fetch of this view will be recent enough.
     Wait,
     Fetch,
-    /// A fetch would probably only wait for its timeout, so whatever else the agent knows comes first.
+    /// The servers seem unreachable: answer from whatever the agent knows, and fetch only if it knows nothing.
     FetchLast,
     /// There is no server to fetch from.
     Fail,
@@ -52,7 +52,7 @@ impl Entries {
     pub(crate) fn decide(&mut self, lookup: Lookup<'_>, connectivity: Connectivity) -> Decision {
         let Lookup { scope, max_age, now, .. } = lookup;
         let mut view = self.without_fetch(scope, connectivity != Connectivity::Online, now);
-        // The owner of an address cannot be subscribed to.
+        // Reverse look-ups have no subscription, so briefly reuse a fetch that has found no owner of the address.
         if view.is_none() && matches!(scope, Scope::Address(_)) && !self.has_existed(scope) {
             view = self.just_fetched(scope, now);
         }
@@ -64,10 +64,10 @@ impl Entries {
         }
 
         match connectivity {
-            // A write of this agent hides the views from before it, to which only a failed fetch falls back.
+            // After this agent's own write, older views are served only after a failed fetch, so do not fail at once.
             Connectivity::NoServers if self.recent_write(now).is_none() => Decision::Fail,
             Connectivity::NoServers => Decision::FetchLast,
-            // The subscription notices servers only after its backoff, so one failure must not make answers incomplete.
+            // Also require a long silence: the subscription stays offline for its whole backoff after a single failure.
             Connectivity::Offline if self.silence(now) >= Some(STALE) => Decision::FetchLast,
             _ if self.may_share_fetch(scope, max_age) => Decision::Wait,
             _ => Decision::Fetch,

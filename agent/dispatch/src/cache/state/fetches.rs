@@ -25,16 +25,16 @@ pub(crate) enum Fetch {
 #[derive(Debug, Default)]
 pub(crate) struct Fetches {
     pub(crate) running: SharedFetches<Fetch, ()>,
-    /// One for each kind of name (whether it is remote, and its kind of scope), so that a flood delays no other kind.
+    /// The rate limiters, by whether a name is remote and its kind of scope, so that a flood delays no other kind.
     buckets: HashMap<(bool, Option<Discriminant<Scope>>), LeakyBucket>,
     /// The latest scopes whose fetch got no response. A scope that is requested again is unlikely to be a random name.
     lost: VecDeque<Scope>,
-    /// The folded names of all services, and when they were requested. `None` inside: the request failed.
+    /// When the list of all services was last requested, and their lowercase names (`None` if the request failed).
     pub(crate) service_names: Option<(Instant, Option<HashSet<String>>)>,
 }
 
 impl Fetches {
-    /// Charges the fetch of a name that may not exist. Returns its delay, or `None` if that would exceed `max`.
+    /// Charges the rate limit for a name that may not exist. Returns the delay of its fetch; `None` if above `max`.
     pub(crate) fn charge(&mut self, fetch: &Fetch, now: Instant, max: Duration) -> Option<Duration> {
         let burst = MISS_INTERVAL * MISS_BURST;
         Some(self.bucket(fetch).add(MISS_INTERVAL, burst + max, now)?.saturating_sub(burst))
@@ -65,7 +65,7 @@ impl Fetches {
     }
 }
 
-/// A fetch is running until this is dropped.
+/// A guard that marks a fetch as running until it is dropped.
 pub(crate) struct FetchGuard<'a> {
     cache: &'a ClientCache,
     fetch: Fetch,

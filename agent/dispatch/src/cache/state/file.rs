@@ -64,14 +64,14 @@ fn encode_stores<H>(views: Vec<(H, Arc<Store>)>) -> Vec<(H, Vec<u8>)> {
 fn decode_stores<H>(views: Vec<(H, Vec<u8>)>) -> Result<Vec<(H, Arc<Store>)>, Malformed> {
     let decode = |(view, chunks): (H, Vec<u8>)| {
         let mut store = Restore::whole(&chunks).or(Err(Malformed))?;
-        // Earlier releases saved them.
+        // Earlier releases saved the definitions of checks.
         store.hide_definitions();
         Ok((view, Arc::new(store)))
     };
     views.into_iter().map(decode).collect()
 }
 
-/// Format 2, with the chunks of each view's store. In format 3, the views of other datacenters follow.
+/// The content in format 2: the header, and each view with its encoded store. Format 3 appends the remote views.
 type Content = (Header, Vec<(ViewHeader, Vec<u8>)>);
 /// Format 1: the token's digest, one time of confirmation for all views, and the views.
 type FirstContent = ([u8; 32], u64, Vec<(Scope, Vec<u8>)>);
@@ -90,7 +90,7 @@ impl Snapshot {
         seal(MAGIC, FORMAT, &rpc::encode(&(content, encode_stores(self.remote))))
     }
 
-    /// The file for [`Entries::restore_permissions`]; `None` if they are not known.
+    /// Encodes the DNS token's permissions for [`Entries::restore_permissions`]; `None` if they are not known.
     pub fn encode_permissions(&self) -> Option<Vec<u8>> {
         let content = rpc::encode(&(self.header.token_digest, self.permissions.as_ref()?.rights()?));
         Some(seal(PERMISSIONS_MAGIC, PERMISSIONS_FORMAT, &content))

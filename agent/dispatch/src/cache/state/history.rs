@@ -1,4 +1,4 @@
-//! Orders the states that servers respond from.
+//! Decides whether a server's response is newer or older than earlier ones, also across restores and rebuilt clusters.
 
 use lictor_api::rpc::views::{History, Stamp};
 use lictor_base::time::Instant;
@@ -26,13 +26,13 @@ impl Default for Confirmation {
 }
 
 impl Confirmation {
-    /// `age` before `at`.
+    /// The confirmation of a state that was `age` old at the time `at`.
     pub(super) fn new(at: Instant, age: Duration) -> Self {
         let age = u64::try_from(age.as_nanos()).unwrap_or(u64::MAX);
         Self(0_i64.saturating_add_unsigned(at.0).saturating_sub_unsigned(age))
     }
 
-    /// Zero if `later` is earlier.
+    /// The time from this confirmation to `later`; zero if `later` is earlier.
     pub(super) fn until(self, later: Self) -> Duration {
         Duration::from_nanos(later.0.max(self.0).abs_diff(self.0))
     }
@@ -53,7 +53,7 @@ pub(crate) enum Relation {
     Superseded,
 }
 
-/// The newest state that any server has responded from.
+/// The newest catalog state that this agent has seen in any server's response.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Position {
     pub(super) history: Option<History>,

@@ -50,13 +50,14 @@ use view::{CachedView, Replacement, Subscription, Watch};
 
 /// How often a view that is sorted by distance is sent again, since its version does not cover coordinates.
 const COORDINATES_INTERVAL: Duration = Duration::from_secs(5);
-/// Lengthens that interval for large views.
+/// What each row of a view adds to `COORDINATES_INTERVAL`, so that large views are sent less often.
 const COORDINATES_INTERVAL_PER_ROW: Duration = Duration::from_millis(2);
-/// How long that goes on after its last use.
+/// How long after its last use a view's coordinates are still renewed.
 const COORDINATES_IDLE: Duration = Duration::from_secs(600);
 /// How long an unused view stays subscribed.
 const IDLE: Duration = Duration::from_secs(3600);
-/// While fewer missing names are in use, one is subscribed to at its first query, so that an outage finds it known.
+/// While fewer nonexistent names than this are in use, a new one is subscribed to at its first query, so that it can be
+/// answered in an outage.
 const FEW_MISSING_NAMES: usize = 128;
 /// The age from which answers count as stale, as in Consul.
 pub(crate) const STALE: Duration = Duration::from_secs(5);
@@ -66,12 +67,12 @@ pub(crate) const STALE: Duration = Duration::from_secs(5);
 pub struct CachedRows {
     pub store: Arc<Store>,
     pub age: Duration,
-    /// Differs whenever the rows do.
+    /// A version that changes whenever the rows do.
     pub version: u64,
 }
 
 impl CachedRows {
-    /// Marks rows that nothing keeps current, however recently they were confirmed.
+    /// Marks the rows as stale, however recently they were confirmed. For rows that no subscription keeps current.
     pub(crate) fn into_stale(self) -> Self {
         Self { age: self.age.max(STALE), ..self }
     }
@@ -104,9 +105,9 @@ pub struct Entries {
     /// The secret of the token that all views are filtered for.
     token: Secret,
     token_expires_ms: Option<u64>,
-    /// What that token was last known to permit.
+    /// The last known permissions of `token`.
     permissions: Option<Permissions>,
-    /// Whether a view has lacked an instance of this agent that these permissions would show.
+    /// Whether a view has lacked a local instance that `permissions` would show, which suggests that they are outdated.
     pub(crate) may_have_lost_permission: bool,
     /// This agent's last write to the catalog.
     own_write: Option<OwnWrite>,
@@ -120,7 +121,7 @@ pub(crate) fn row_count(store: &Store) -> usize {
     sizes.nodes + sizes.instances + sizes.checks + store.virtual_address_count()
 }
 
-/// Reading.
+/// Look-ups in the cached views.
 impl Entries {
     pub(crate) const fn is_empty(&self) -> bool {
         self.subscribed_views == 0
@@ -147,7 +148,7 @@ impl Entries {
         view.cached_rows(now)
     }
 
-    /// Any view, also one that is not subscribed to.
+    /// The rows of a cached view, subscribed or not, without marking it as used.
     pub(crate) fn peek(&self, scope: &Scope, now: Instant) -> Option<CachedRows> {
         self.views.get(scope)?.cached_rows(now)
     }
@@ -184,7 +185,7 @@ impl Entries {
     }
 }
 
-/// Admission.
+/// Applying the servers' responses to the cache.
 impl Entries {
     /// Applies a server's response, unless the cache has something newer. If the response has rows, returns the newest
     /// known view of their scope, with its age at the time of the request.
@@ -271,7 +272,7 @@ impl Entries {
         update.content == Content::UnknownToken && self.position.awaits_restore(&update.stamp, now)
     }
 
-    /// Confirms the watched views that `covers` selects, by the time of their watch and their index.
+    /// Marks watched views as current. `covers` selects them by the time at which the watch was sent, and their index.
     fn confirm(&mut self, index: Option<Index>, confirmed: Confirmation, covers: impl Fn(u64, Index) -> bool) {
         for (scope, view) in self.views.iter_mut() {
             match view.watch {
@@ -283,8 +284,8 @@ impl Entries {
                     view.confirmed = view.confirmed.max(confirmed);
                     view.subscription = Subscription::Live;
                 }
-                // Its last update was older than the view, and was ignored. A watch at that time would have received
-                // the same update, so the next one has waited for this heartbeat.
+                // Watch the view again: its last update was older than its rows, and was ignored. An immediate watch
+                // would have received the same update, so the new one has waited for this heartbeat.
                 Watch::Closed if view.is_live() => {
                     self.unwatched.insert(scope.clone());
                 }
@@ -293,8 +294,8 @@ impl Entries {
         }
     }
 
-    /// Drops the rows of another cluster, also those that an earlier run has saved. Those of a cluster that has lost
-    /// its servers stay until new servers respond with theirs.
+    /// Notes the agent's cluster, and drops the rows cached from another one, also those loaded from disk. The rows of
+    /// a cluster that has lost its servers stay until new servers respond.
     pub(crate) fn set_cluster(&mut self, lineage: Lineage, has_changed: bool, history: &ClusterHistory) {
         let cached = self.position.history.map(|cached| Lineage::of(cached.cluster));
         if cached.map_or(has_changed, |cached| cached != lineage && !history.has_lost(cached)) {
@@ -375,7 +376,7 @@ impl Entries {
     }
 }
 
-/// Subscription.
+/// The watches of the subscription.
 impl Entries {
     /// Subscribes to a view, or renews the subscription of an idle one.
     pub(crate) fn want(&mut self, scope: Scope, now: Instant) {
@@ -404,7 +405,7 @@ impl Entries {
         self.sorts_by_distance = config.near == Near::Agent;
     }
 
-    /// Requests all rows of the views whose coordinates are due.
+    /// Schedules a full update of each view that is sorted by distance and is due for new coordinates.
     fn renew_coordinates(&mut self, now: Instant) {
         for (scope, view) in self.views.iter_mut() {
             let interval = || COORDINATES_INTERVAL + COORDINATES_INTERVAL_PER_ROW * view.size() as u32;
@@ -421,7 +422,7 @@ impl Entries {
         }
     }
 
-    /// The current server does not watch this view.
+    /// Records that the current server has refused to watch this view.
     pub(crate) fn refused(&mut self, scope: &Scope) {
         if let Some(view) = self.views.get_mut(scope) {
             view.watch = Watch::Refused;

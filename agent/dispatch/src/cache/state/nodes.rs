@@ -12,7 +12,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// By the key that a node's own view would have: the key of the newest view that has the node, and its row there.
+/// Maps a node's scope (its name or address) to the key of the newest view that contains the node, and to its row.
 pub(super) type NodeIndex<K> = HashMap<K, (K, Arc<Node>)>;
 
 impl Entries {
@@ -55,7 +55,7 @@ fn index_views(views: &HashMap<Scope, CachedView>) -> NodeIndex<Scope> {
     for (scope, view) in oldest_first {
         for node in view.rows.iter().flat_map(|(store, _)| store.nodes()) {
             index.insert(scope_of(node), (scope.clone(), Arc::clone(node)));
-            // A prepared query may have a token of its own. Its SRV records have shown only the names of its nodes.
+            // Do not index the addresses from a prepared query: it may have its own token, and has shown only names.
             if let Ok(address) = node.address.parse()
                 && !matches!(scope, Scope::Prepared(_))
             {

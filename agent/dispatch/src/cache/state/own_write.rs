@@ -23,11 +23,12 @@ pub(super) struct OwnWrite {
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Progress {
     Acknowledged,
-    /// This server has the write. The index of its response may be lower, since a large view is evaluated for many agents.
+    /// The server at this address has the write. A fetch does not show the write's index: a large view is evaluated
+    /// once for many agents, so the response may have a lower one.
     AppliedAt(SocketAddr),
-    /// A look-up has found its view hidden since then.
+    /// A look-up has since found its view hidden by the write, so an early heartbeat to this server is due.
     HeartbeatDue(SocketAddr),
-    /// With the time of that request.
+    /// The early heartbeat was sent at this time.
     HeartbeatSent(u64),
     IncludedIn(Index),
 }
@@ -70,7 +71,7 @@ impl Entries {
         self.own_write.filter(|write| write.is_recent(now)).map(|write| write.acknowledged)
     }
 
-    /// Notes that a server had all committed writes when it got the fetch from this time.
+    /// Notes that `server` had all committed writes when it served the fetch that was sent at `requested`.
     pub(crate) fn note_current(&mut self, server: SocketAddr, requested: Instant) {
         if let Some(write) = &mut self.own_write
             && write.progress == Progress::Acknowledged
@@ -80,7 +81,7 @@ impl Entries {
         }
     }
 
-    /// The time of a heartbeat to send to this server: a regular one that `is_due`, or at most one more for each write.
+    /// The timestamp for a heartbeat to `server`, if one is to be sent: when it `is_due`, or once early for each write.
     pub(crate) fn next_heartbeat(&mut self, server: SocketAddr, is_due: bool, now: Instant) -> Option<u64> {
         let write = self.own_write.filter(|write| write.progress == Progress::HeartbeatDue(server));
         let sent = (is_due || write.is_some()).then(|| self.next_request(now))?;

@@ -18,15 +18,15 @@ const FETCHES_MAX: usize = 1024;
 /// A datacenter and a scope.
 pub(crate) type RemoteKey = (String, Scope);
 
-/// Rows for one answer.
+/// The rows of another datacenter for one DNS answer.
 #[derive(Clone, Debug)]
 pub(crate) struct RemoteRows {
-    /// Where they are from. For a prepared query that is not always the datacenter that was asked.
+    /// The datacenter that the rows are from. After a prepared query's failover, it differs from the requested one.
     pub(crate) datacenter: Arc<str>,
     pub(crate) store: Arc<Store>,
     /// Whether they are served only because newer rows could not be fetched.
     pub(crate) is_stale: bool,
-    /// How old their server's state was when they were fetched.
+    /// The age of the remote server's state when the rows were fetched.
     pub(crate) source_age: Duration,
     /// How long the fetch took.
     pub(crate) duration: Duration,
@@ -38,7 +38,7 @@ impl RemoteRows {
         self.source_age.saturating_add(elapsed)
     }
 
-    /// Whether they differ from `other`, and have a lower index of the same datacenter.
+    /// Whether these rows are an older version of `other`: different rows of the same datacenter, with a lower index.
     pub(crate) fn precedes(&self, other: &Self) -> bool {
         self.datacenter == other.datacenter && self.store.index() < other.store.index() && !self.equals(other)
     }
@@ -81,7 +81,7 @@ impl RemoteFetches {
         self.unknown.get(datacenter).copied()
     }
 
-    /// The running fetch or a new one, and its completion. `None` if there are too many.
+    /// Joins or starts a fetch, and returns it with a future for its end. `None` if too many are running.
     pub(crate) fn join(
         &mut self,
         key: &RemoteKey,
@@ -134,7 +134,7 @@ impl Entries {
         let saved = |rows: &RemoteRows| (row_count(&rows.store) > 0).then(|| rows.store.fingerprint());
         if self.remote.get(&key).and_then(|view| saved(&view.rows)) != rows.as_ref().and_then(saved) {
             self.has_unsaved_changes = true;
-            // A node's own view is not indexed, so that its first look-up does not cost a new index.
+            // `remote_nodes` omits the views of single nodes, so that looking up a new node does not rebuild it.
             if !matches!(key.1, Scope::Node(_)) {
                 self.remote_nodes = None;
             }

@@ -16,8 +16,8 @@ use std::time::Duration;
 const BODY_MAX: usize = 16 << 20;
 /// Estimated memory of a response's headers, in bytes.
 const HEADER_BYTES: usize = 1024;
-/// Maximum number of responses that are kept current. Reads of others go to the servers, and a token that has
-/// fewer than another takes that one's place.
+/// Maximum number of responses that are kept current; reads of others go to the servers. At the limit, a token with few
+/// refreshes displaces one of the token with the most.
 const REFRESHES_MAX: usize = 512;
 /// How long a response is kept current after its last read.
 const REFRESH_IDLE: Duration = Duration::from_secs(600);
@@ -33,7 +33,7 @@ pub(crate) struct ReadKey {
     pub(crate) source: Option<IpAddr>,
 }
 
-/// Without the token.
+/// Shows only the path, to keep the token secret.
 impl std::fmt::Debug for ReadKey {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.path)
@@ -72,13 +72,13 @@ pub(crate) struct CachedResponse {
     surely_confirmed: Confirmation,
     received: Instant,
     used: Instant,
-    /// Whether a read has asked to keep it current before.
+    /// Whether an earlier read has already asked to keep this response current.
     was_requested: bool,
     key_bytes: usize,
 }
 
 impl CachedResponse {
-    /// `None` if it is too large.
+    /// A cache entry for `reply`; `None` if its body exceeds `BODY_MAX`.
     pub(crate) fn new(
         reply: &Reply,
         permissions: Permissions,
@@ -87,7 +87,7 @@ impl CachedResponse {
     ) -> Option<Self> {
         let age = ResponseMeta::of(reply).age;
         (reply.body.len() <= BODY_MAX).then(|| Self {
-            // The body may be a slice of a larger buffer, or hold a reservation.
+            // Copy the body, which may be a slice of a larger buffer, or hold a memory reservation.
             reply: reply.clone().body(Bytes::copy_from_slice(&reply.body)),
             permissions,
             confirmed: Confirmation::new(*evaluated.end(), age),
@@ -99,7 +99,8 @@ impl CachedResponse {
         })
     }
 
-    /// A lower index is newer only if a leader has confirmed it since, as in a rebuilt cluster.
+    /// Whether this response is newer than `old`. With a lower index, as in a rebuilt cluster, a leader must have
+    /// confirmed it after `old` arrived.
     fn replaces(&self, old: &Self) -> bool {
         (self.reply.index(), self.confirmed) >= (old.reply.index(), old.confirmed)
             || self.surely_confirmed > Confirmation::new(old.received, Duration::ZERO)
@@ -126,7 +127,7 @@ pub(crate) enum Refresh {
     Waiting,
     /// No leader responds.
     Failing,
-    /// Another token has taken its place. It ends after its present query.
+    /// Another token has taken this refresh's slot, so it ends after its current query.
     Displaced,
 }
 
@@ -135,7 +136,7 @@ impl Entries {
         self.responses.contains_key(key)
     }
 
-    /// A response with its age.
+    /// The cached response and its age, if it was filtered with the same `permissions`.
     pub(crate) fn response(
         &mut self,
         key: &ReadKey,
@@ -194,7 +195,8 @@ impl Entries {
         self.refreshes.enqueue(key, Refresh::Waiting);
     }
 
-    /// Whether a token may have another refresh, if it has fewer than `limit`. That may displace one of the largest holder.
+    /// Whether `token` may start a refresh: it has fewer than `limit`, and a slot is free or is taken from the token
+    /// with the most.
     fn make_room(&mut self, token: &str, limit: usize) -> bool {
         let active = || self.refreshes.iter().filter(|(_, state)| **state != Refresh::Displaced).map(|(key, _)| key);
         let mut counts: HashMap<&str, usize> = HashMap::new();

@@ -8,10 +8,11 @@ use lictor_catalog::{Index, PreparedQuery, Scope, Store, query};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Several heartbeats, each of which confirms all watched views.
+/// How far a missing name's confirmation may lag behind the last contact with a leader, for it to be served in an
+/// outage. This spans several heartbeats, each of which confirms all watched views.
 const ABSENCE_LAG_MAX: Duration = Duration::from_secs(30);
 
-/// Whether the cache follows a view, and so when it may be served.
+/// Whether the cache subscribes to a view, which decides when it may be served.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) enum Subscription {
     /// The view was only fetched. It is not persisted, and stays so that later answers do not go back to an older
@@ -34,7 +35,7 @@ pub(super) enum Watch {
     Closed,
     /// The request sent at this time waits for the next change.
     Open(u64),
-    /// Not to be requested again from this server.
+    /// The current server does not serve this view, so the watch is not sent to it again.
     Refused,
 }
 
@@ -52,7 +53,7 @@ pub(super) struct CachedView {
     pub(super) watch: Watch,
     /// Whether the next watch must request all rows, because changes alone cannot bring the view up to date.
     pub(super) needs_full_update: bool,
-    /// Whether it has ever had a row.
+    /// Whether the view has ever had a row.
     pub(super) has_existed: bool,
     /// When all coordinates were last sent, if the view is sorted by distance.
     pub(super) coordinates_sent: Option<Instant>,
@@ -67,8 +68,8 @@ impl CachedView {
         self.subscription == Subscription::Live
     }
 
-    /// Whether it is served while no server responds. A name that was missing long before the agent's `last_contact` with
-    /// a leader may have been registered since.
+    /// Whether the view may be served while no server responds. A name that was missing long before the agent's
+    /// `last_contact` with a leader may have been registered since.
     pub(super) fn is_fallback(&self, last_contact: Confirmation) -> bool {
         self.is_subscribed()
             && (self.has_existed || self.is_live() || self.confirmed.until(last_contact) < ABSENCE_LAG_MAX)
@@ -110,7 +111,7 @@ impl CachedView {
         self.rows.as_ref().map(|(_, version)| *version)
     }
 
-    /// Applies the rows of a response; `None` removes the rows. Returns `false` if they do not suffice.
+    /// Applies the rows of a response; `None` removes the rows. Returns `false` if a full update is needed instead.
     pub(super) fn replace_rows(&mut self, rows: Option<(Store, Replacement)>) -> bool {
         let Some((rows, replacement)) = rows else {
             self.rows = None;

@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The bounds of the interval that a server may set.
+/// The bounds of the heartbeat interval that a server may set.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 const INTERVAL_MAX: Duration = Duration::from_secs(60);
 
@@ -64,7 +64,7 @@ impl HeartbeatReader {
         host.state().servers().new_heartbeat.notify_one();
     }
 
-    /// While no ACL changes, the tokens that the agent itself keeps resolving need no requests.
+    /// Renews the cached default and DNS tokens while the server's ACLs are unchanged, which saves their look-ups.
     fn renew_tokens<H: Host>(&mut self, host: &H, update: &Update, status: &HomeStatus) {
         let version = (update.stamp.history, status.acl_index);
         self.acls.take_if(|(known, _)| *known != version);
@@ -76,7 +76,7 @@ impl HeartbeatReader {
     }
 }
 
-/// The update as the cache takes it.
+/// Converts a heartbeat that reports an unknown token into `Content::UnknownToken`. Other updates stay as they are.
 pub(super) fn for_cache(update: Update) -> Update {
     match &update.content {
         Content::Home(status) if !status.is_token_known => Update { content: Content::UnknownToken, ..update },
