@@ -138,7 +138,7 @@ pub(super) async fn find<H: Host>(
     if request.batched {
         return Err(Attempt::Unserved(Unserved::Busy));
     }
-    // The largest wait for memory instead, and must not take the places of the others.
+    // Reads of `BULK` size wait for memory instead, and must not take the slots of the other large reads.
     let _permit =
         if size < BULK { admission::large_read(host, request).await.map_err(Attempt::Unserved)? } else { None };
     // Boxed, so that it does not make every waiting query larger.
@@ -146,7 +146,7 @@ pub(super) async fn find<H: Host>(
     Ok(found.map_or_else(|| host.find(view, read), |found| (found, false)))
 }
 
-/// `None` if the hub is full of blocking queries, which must not keep plain reads out.
+/// Evaluates a large read in the hub. `None` if the hub is full of blocking queries: the caller then evaluates it.
 async fn find_large<H: Host>(host: &H, read: &Read) -> Result<Option<Found>, Attempt<Reply>> {
     let read = Read { blocking: Some(Blocking { min_index: Index(0), wait: Duration::ZERO }), ..read.clone() };
     let until = host.now() + CALL_TIMEOUT;

@@ -57,7 +57,7 @@ pub(super) async fn respond<H: Host>(
     })
 }
 
-/// Applies the settings of the mesh, which handlers do not see.
+/// Adjusts a plan to this agent's mesh settings, which route handlers do not see.
 pub(super) fn with_options<H: Host>(host: &H, mut plan: Plan) -> Plan {
     match &mut plan {
         Plan::Read(Read { subject: Subject::Catalog(Query::Mesh(MeshQuery::Summary(query))), .. }) => {
@@ -75,8 +75,8 @@ pub(super) fn with_options<H: Host>(host: &H, mut plan: Plan) -> Plan {
     plan
 }
 
-/// Adds [`DEFAULT_POLICY`] where it belongs. The setting of the agent nearest to the client decides, and without any
-/// the server's ACL policy.
+/// Adds the [`DEFAULT_POLICY`] header to a response of `intentions/match`. The setting of the agent nearest to the
+/// client decides; if no agent has one, the server's default ACL policy does.
 pub(super) fn with_default_policy<H: Host>(host: &H, request: &RequestContext<'_>, reply: Reply) -> Reply {
     if reply.status != 200 || request.route.pattern.template() != MATCH {
         return reply;
@@ -93,7 +93,7 @@ pub(super) fn with_proxy_headers<H: Host>(host: &H, request: &RequestContext<'_>
     }
     let local = host.local();
     let Some(service) = local.services.get(&*request.rest) else { return reply };
-    // A proxy's token need not read its node.
+    // The address family is sent as a header, since a proxy's token may lack the permission to read its node.
     if service.kind != ServiceKind::Typical && host.facts().config.addresses.advertise.is_ipv6() {
         reply = reply.with("x-lictor-node-family", "ipv6");
     }
@@ -187,7 +187,7 @@ async fn proxy<H: Host>(host: &H, request: &RequestContext<'_>, read: Read, requ
                     if let Err(invalid) = proxy.try_merge(&defaults) {
                         return Reply::text(500, invalid.to_string());
                     }
-                    // Only here does the agent learn the defaults, which it reads with the token of the running proxy.
+                    // Apply `expose.checks` here: only this read, with the proxy's token, shows the agent the defaults.
                     let is_enabled = proxy.expose.checks && registered.kind == ServiceKind::ConnectProxy;
                     if required && is_enabled != proxy.exposed_checks.is_some() {
                         let change = Change::InheritExposedChecks { proxy: registered.id.clone(), is_enabled };

@@ -12,9 +12,9 @@ use uuid::Uuid;
 
 /// What remains to be done once the entry has been applied.
 pub(super) enum FollowUp {
-    /// The log has only the secret's digest.
+    /// Return the new invitation's secret to the client, since the log has only its digest.
     ReturnSecret(Uuid, Secret),
-    /// A registration that was authorized before the revocation may follow it in the log.
+    /// Remove the revoked machines' nodes: a registration authorized before the revocation may follow it in the log.
     RemoveNodes(Vec<NodeName>),
 }
 
@@ -35,7 +35,7 @@ impl FollowUp {
         }
     }
 
-    /// Returns the response, which is `reply` unless this step has its own.
+    /// Performs the follow-up. Returns `reply`, unless the follow-up has a response of its own.
     pub(super) async fn finish<H: Host>(self, host: &H, reply: Reply, pretty: bool) -> Reply {
         match self {
             Self::ReturnSecret(id, secret) => created(id, &secret, &host.facts().config, &host.view(), pretty),

@@ -81,7 +81,7 @@ async fn run_locally<H: Host>(host: &H, order: KeyringOperation) -> Result<Vec<K
         .collect())
 }
 
-/// Serves another datacenter.
+/// Authorizes and runs a keyring operation that another datacenter has requested.
 pub(crate) async fn serve<H: Host>(host: &H, order: KeyringOperation, token: &str) -> Result<Vec<Keys>, WanError> {
     let caller =
         authorize::identify(host, &host.view(), token).await.map_err(|error| WanError::Denied(error.to_string()))?;

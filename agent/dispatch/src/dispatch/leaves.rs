@@ -57,7 +57,7 @@ async fn read_or_wait<H: Host>(host: &H, state: &State, read: &LeafRead) -> Repl
                     state.leaves.set_roots(issued.roots);
                     state.leaves.insert(issued, host.unix_ms(), &mut host.rng())
                 }
-                // Without servers, a certificate that is due for renewal still serves.
+                // During an outage, serve the cached certificate although it is due for renewal.
                 Err(refusal) => {
                     let cause = String::from_utf8_lossy(&refusal.body).into();
                     let is_outage = ResponseKind::of(&refusal) == ResponseKind::ServerError;
@@ -109,7 +109,7 @@ async fn issue<H: Host>(host: &H, read: &LeafRead, hosts: Hosts) -> Result<Cache
     Ok(CachedLeaf { leaf, dates, roots, hosts, issued, renew_at, expires: issued + life, delay })
 }
 
-/// Watches the roots from the first certificate on. Never returns.
+/// Watches the CA roots, once the first certificate has been requested. Never returns.
 pub async fn watch_roots<H: Host>(host: &H, state: &State) {
     if let (RootsVersion { index: 0, .. }, first_roots) = state.leaves.roots() {
         first_roots.await;
@@ -140,7 +140,7 @@ async fn next_response<H: Host>(host: &H, path: &str, token: &str, cursor: &mut 
 
 /// Watches the config entry of an ingress gateway, whose certificate names its hosts.
 struct GatewayWatch {
-    /// `None` for other services.
+    /// The state of the blocking query; `None` if the service is not an ingress gateway.
     cursor: Option<Cursor>,
     hosts: Hosts,
 }
@@ -173,7 +173,7 @@ impl GatewayWatch {
 }
 
 fn response(cached: &CachedLeaf, hit: bool, now: Instant, pretty: bool) -> Reply {
-    // A known leader and no age, however long the certificate has been cached: it does not change after it was signed.
+    // Report a known leader and an age of 0, however long the certificate was cached: it never changes once signed.
     let reply =
         answer::read_headers(Reply::json(wire::shown(&cached.leaf, pretty)), Index(cached.leaf.modify_index), true, 0);
     let reply = reply.with("x-cache", if hit { "HIT" } else { "MISS" });

@@ -99,8 +99,8 @@ pub async fn serve<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static Ro
     (serve_route(host, call, route, rest).await, Some(route))
 }
 
-/// As [`serve`], for a client of a shared port. Boxed, so that it does not make the queries that wait at other ports
-/// larger, and hidden behind a trait, since the nesting of its type exceeds the compiler's limit.
+/// As [`serve`], for a client of a shared port. Boxed, so that it does not enlarge the queries that wait at other
+/// ports, and type-erased, since the nesting of the future's type exceeds the compiler's limit.
 pub fn serve_shared<'a, H: Host>(host: &'a H, call: &'a Call) -> BoxFuture<'a, (Reply, Option<&'static Route>)> {
     Box::pin(rewrite_and_serve(host, call))
 }
@@ -201,7 +201,8 @@ pub(crate) async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded, bat
     }
 }
 
-/// The agent that the client called applies the configurable limits, and may have higher ones than this server.
+/// Whether a forwarded body is within the size limit. The agent that the client called has applied the configurable
+/// limits, and may have higher ones than this server.
 fn accepts_body<H: Host>(host: &H, call: &Call, body: Body) -> bool {
     // Large transactions need a token, because error messages quote their keys at several times their size.
     let has_access = || {
@@ -218,13 +219,13 @@ async fn dispatch<H: Host>(host: &H, request: &RequestContext<'_>) -> Result<Rep
     admission::start_call(host, request).await?;
     let upload = admission::upload(host, request).await?;
     if upload.is_some() && host.state().admission().uploads.is_waited_for() {
-        // A client agent tells the waiting callers apart only by the tokens that it has resolved.
+        // Resolve the token for fair queueing: a client agent tells callers apart only by tokens that it has resolved.
         let _ = Box::pin(authorize::resolve(host, &host.view(), &request.secret)).await;
     }
 
     let blocks_until = Wait::of(host, request).map(|wait| wait.until);
-    // The sender repeats a large read outside its batch, and has other sources for one that may be stale. A report is
-    // followed by a newer one.
+    // Failures that a server returns at once: the sender repeats a large read outside its batch, has other sources for
+    // a stale read, and replaces a report with a newer one.
     let is_final = |reason| match reason {
         Unserved::Busy => request.batched || request.route.has(Property::Report),
         _ => blocks_until.is_none() && ["cached", "stale"].iter().any(|mode| request.call.params.has(mode)),

@@ -85,7 +85,7 @@ pub(super) async fn read<H: Host>(
     respond(host, &read, &found, cached, caller, request).await
 }
 
-/// `is_shared`: an equal read of the same state has been evaluated before.
+/// Builds the response to an evaluated read. `is_shared`: the result was reused from an equal read of the same state.
 async fn respond<H: Host>(
     host: &H,
     read: &Read,

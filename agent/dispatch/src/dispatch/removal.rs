@@ -20,12 +20,12 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use std::time::Duration;
 
-/// Several heartbeats of the agent, and about the time in which gossip finds a dead one.
+/// How long to wait for the instance's agent: several heartbeats, and about the time gossip takes to find a dead agent.
 const AGENT_TIMEOUT: Duration = Duration::from_secs(20);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 const NAMED_NODES_MAX: usize = 5;
 const AT_AGENT: &str = "/v1/agent/service/deregister/{id}";
-/// For an agent that has only withdrawn the request, as when the instance's token is gone.
+/// The reason shown if an agent has removed the request without giving one, as when the instance's token is gone.
 const UNWRITTEN_REASON: &str = "it could not report why; see its log. If the instance is defined in a configuration file, \
                                 remove it there, and run `lictor reload`";
 
@@ -57,7 +57,7 @@ pub(super) async fn remove<H: Host>(
     await_store(host, AGENT_TIMEOUT, |store| !is_open(store) || !has_live_agent(store, node)).await;
 
     let view = host.view();
-    // Its program may have registered it again already.
+    // Compare `create_index` too: the application may already have registered the instance again.
     if view.store.service(node, id).is_none_or(|now| now.create_index != instance.create_index) {
         return Attempt::Done(success);
     }
@@ -96,7 +96,7 @@ async fn remove_from_catalog<H: Host>(
     };
     let result = remove(instance, Grant::Token).await;
     let store = &host.view().store;
-    // Without an agent, each proxy was registered by itself.
+    // On a node without an agent, each proxy was registered separately, and so is not removed with the instance.
     if store.check(&instance.node, SERF_HEALTH).is_none() {
         return result;
     }

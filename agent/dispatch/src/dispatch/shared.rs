@@ -58,7 +58,8 @@ pub(super) async fn execute<H: Host>(
     Attempt::Unserved(Unserved::Busy)
 }
 
-/// A leader without a lease may wait for its quorum longer than the client does, whose application lives all the same.
+/// Counts a TTL heartbeat at once if this leader has no lease. Confirming leadership may take longer than the client
+/// waits, although its application is alive.
 fn accept_unconfirmed_heartbeat<H: Host>(host: &H, request: &RequestContext<'_>, caller: &Caller) {
     let view = host.view();
     if !view.age(host.now()).is_zero()
@@ -73,7 +74,8 @@ const fn change_in(command: &Command) -> Option<&InstanceChange> {
     if let Command::SharedNode(SharedNodeCommand::Change(_, change)) = command { Some(change) } else { None }
 }
 
-/// The server that the client has called decides. While the port is being introduced, the leader may lack both settings.
+/// Checks the endpoints of a registration's checks against the monitor settings. The server that the client has called
+/// does so, since the leader may lack the settings while the shared port is being rolled out.
 async fn verify_endpoints<H: Host>(host: &H, request: &RequestContext<'_>, caller: &Caller) -> Result<(), Reply> {
     if request.hops > 0 || !request.rest.ends_with("/register") {
         return Ok(());
@@ -92,7 +94,7 @@ async fn verify_endpoints<H: Host>(host: &H, request: &RequestContext<'_>, calle
 
 /// What an authorized command needs next.
 enum Step {
-    /// The leader is just writing a timeout of one of its checks.
+    /// The request must wait, since the leader is writing a timeout of one of its checks.
     Wait,
     Write,
     /// The command changes nothing in the catalog, so it gets this outcome without a write.
@@ -127,7 +129,7 @@ fn renew_timers<H: Host>(host: &H, command: &Command) -> Step {
     if touched.watches.is_empty() { Step::Respond(outcome) } else { Step::Write }
 }
 
-/// The timers, with the latest state. That is read under their lock, so that they never go back to an older one.
+/// Locks the timers, and updates them to the latest view. Reading the view under the lock keeps them from going back.
 pub(crate) fn observe<H: Host>(host: &H) -> MutexGuard<'_, Timeouts> {
     let mut timeouts = host.state().timeouts();
     timeouts.observe(&host.view(), host.now());

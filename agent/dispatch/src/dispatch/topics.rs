@@ -42,7 +42,7 @@ pub(crate) async fn respond<H: Host>(
     Attempt::Done(show(&context, request.call, &status))
 }
 
-/// Boxed, because it makes requests while one is served.
+/// Requests the usage of every datacenter, and merges the results. Boxed, because it recurses into `dispatch::serve`.
 fn all_usage<'a, H: Host>(
     host: &'a H,
     request: &'a RequestContext<'_>,

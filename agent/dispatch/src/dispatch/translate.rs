@@ -26,7 +26,7 @@ pub(crate) fn translated<H: Host>(host: &H, route: &Route, call: &Call, reply: R
     }
 }
 
-/// Returns whether there was a row of another datacenter.
+/// Replaces the addresses in rows of other datacenters with their WAN addresses. Returns whether there was such a row.
 fn translate(value: &mut Value, own: &str) -> bool {
     let is_remote =
         |row: &Map<String, Value>| row.get("Datacenter").and_then(Value::as_str).is_some_and(|name| name != own);
@@ -66,7 +66,7 @@ fn translate_node(row: &mut Map<String, Value>) {
     row.extend(address.map(|address| ("Address".to_owned(), address)));
 }
 
-/// `prefix` is what the names of the service's fields start with in this row.
+/// Gives a service its WAN address and port. `prefix` is what the names of its fields start with in this row.
 fn translate_service(row: &mut Map<String, Value>, prefix: &str) {
     let Some(tagged) = row.get(&format!("{prefix}TaggedAddresses")).cloned() else { return };
     let own = row.get(&format!("{prefix}Address")).and_then(Value::as_str).unwrap_or_default();

@@ -56,7 +56,7 @@ pub(super) async fn complete<H: Host>(host: &H, call: &Call, route: &'static Rou
     let mut known = Vec::new();
     let mut announced = Vec::new();
     if !is_remote {
-        // This agent's own conditions first: they may be why it knows no leader.
+        // This agent's own conditions come first: they may be why it knows no leader.
         known = of_this_agent(host, &active, &recorder);
         known.extend(no_leader_trouble(host, meta, &active, &permissions));
         announced = of_members(&host.local(), host.facts().node_id, &recorder);
@@ -65,7 +65,7 @@ pub(super) async fn complete<H: Host>(host: &H, call: &Call, route: &'static Rou
     let gaps = visibility_gaps(meta, &who, &permissions, recorder.left_out() || hides_reports);
 
     let reply = reply.unwrap_or_else(|| {
-        // The client's own index, so that it does not fall.
+        // Without a server's response, return the client's own index, so that the index does not fall.
         let index = call.params.get("index").and_then(|index| index.parse::<u64>().ok()).unwrap_or(0).max(1);
         Reply::json("[]").with("x-consul-index", index.to_string()).with(KNOWN_LEADER, "false")
     });
@@ -84,7 +84,7 @@ async fn serve_plainly<H: Host>(host: &H, call: &Call, route: &'static Route) ->
     Box::pin(serve_route(host, call, route, "".into())).await
 }
 
-/// The list that the leader would give to a token that may read everything. `active`: its own conditions.
+/// The troubles that the leader lists for a token that may read everything. `active` are the leader's own conditions.
 pub fn at_leader(context: &Context<'_>, active: &[Active]) -> Vec<WireTrouble> {
     let Context { view, local, facts, .. } = context;
     let known = active.iter().map(|active| WireTrouble::of_agent(&facts.node_name, &active.condition)).collect();
@@ -95,7 +95,7 @@ pub fn at_leader(context: &Context<'_>, active: &[Active]) -> Vec<WireTrouble> {
     merge(known, stored, of_members(local, facts.node_id, &AllowAll))
 }
 
-/// The sources are in the order of their precision. A condition that several have is taken from the first.
+/// Merges three lists of troubles, the most precise first. An agent's condition is taken from the first that has it.
 fn merge(known: Vec<WireTrouble>, stored: Vec<WireTrouble>, announced: Vec<WireTrouble>) -> Vec<WireTrouble> {
     let mut listed = BTreeSet::new();
     let mut troubles: Vec<_> = known.into_iter().chain(stored).chain(announced).collect();
@@ -155,7 +155,7 @@ async fn reported<H: Host>(host: &H, call: &Call) -> (Vec<WireTrouble>, bool) {
     };
 
     let listed = reply.and_then(|reply| match reply.status {
-        // A blocked endpoint takes no reports.
+        // If the endpoint is blocked, it accepts no reports either, so none is missing.
         403 => Some((Vec::new(), false)),
         _ => Some((serde_json::from_slice(&reply.body).ok()?, ResponseMeta::of(&reply).is_filtered)),
     });

@@ -140,7 +140,8 @@ pub(super) async fn write<H: Host>(
     error.into()
 }
 
-/// A client's write of a node replaces its metadata. Without the mark, the leader would take the agent for a lost member.
+/// Keeps the mark of an agent without gossip in a node that a client writes, which replaces its metadata. Otherwise the
+/// leader would take the agent for a lost gossip member.
 fn keep_gossip_marks<H: Host>(host: &H, command: &mut Command) {
     let keep = |node: &mut Node| {
         if host.view().store.node(&node.name).is_some_and(|stored| stored.is_without_gossip()) {
