@@ -21,7 +21,7 @@ const QUORUM_TIMEOUT: Duration = Duration::from_millis(600);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Placement {
     Here,
-    /// At the leader.
+    /// At the leader, which has this RPC address.
     There(SocketAddr),
     Nowhere(Unserved),
 }

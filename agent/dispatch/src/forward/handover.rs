@@ -1,4 +1,4 @@
-//! What a leader does before a planned stop, and what a follower tells one that lacks CPU time.
+//! Hands leadership over before a planned stop, and tells a leader that lacks CPU time whether this server could lead.
 
 use crate::host::Host;
 use lictor_api::call::AgentAction;
@@ -7,7 +7,7 @@ use lictor_base::sync::lock;
 use lictor_core::effect::Answer;
 use std::time::Duration;
 
-/// Maximum duration. An election would take about as long.
+/// Maximum duration of a handover. An election would take about as long.
 const TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -30,7 +30,7 @@ pub async fn hand_over<H: Host>(host: &H) {
     tracing::warn!("no other server has taken over leadership");
 }
 
-/// A state machine that does not respond in time is not prompt.
+/// Reports whether this server is responsive enough to take over as leader. A timeout counts as not responsive.
 pub(crate) async fn promptness<H: Host>(host: &H) -> Promptness {
     let is_prompt = host.act(AgentAction::CheckPromptness, host.now() + TIMEOUT).await == Answer::Prompt(true);
     let last_handover = *lock(&host.state().last_handover);

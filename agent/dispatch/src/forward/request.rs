@@ -33,15 +33,15 @@ pub(crate) struct RequestContext<'a> {
     /// The client's token, or the agent's default one.
     pub(crate) secret: String,
     pub(crate) hops: u8,
-    /// When it arrived at this agent.
+    /// When the request arrived at this agent.
     pub(crate) begun: Instant,
     pub(crate) deadline: Instant,
-    /// Whether it arrived in a batch, whose other requests must not wait behind a large result.
+    /// Whether the request arrived in a batch, whose other requests must not wait behind a large result.
     pub(crate) batched: bool,
 }
 
 impl<'a> RequestContext<'a> {
-    /// For a request from a client of this agent.
+    /// The context of a request from a client of this agent.
     pub(crate) fn new<H: Host>(host: &H, call: &'a Call, route: &'static Route, rest: Cow<'a, str>) -> Self {
         let secret = host.resolver().secret_for(call.secret());
         let begun = host.now();
@@ -79,7 +79,7 @@ impl<'a> RequestContext<'a> {
         }
     }
 
-    /// How it is sent to the servers.
+    /// The policy for sending this request to the servers, or to those `among` a list.
     pub(crate) fn policy<'p>(&self, among: Option<&'p [SocketAddr]>) -> Policy<'p> {
         let params = &self.call.params;
         let traffic = if params.has("index") {
@@ -149,7 +149,7 @@ impl Wait {
     /// Whether a server has responded early only because it has no leader.
     pub(crate) fn is_cut_short(self, reply: &Reply, now: Instant) -> bool {
         let meta = ResponseMeta::of(reply);
-        // A refusal reports no leader either, as in Consul.
+        // Exclude refusals, which never report a known leader, as in Consul.
         now < self.until
             && !meta.is_refusal()
             && meta.known_leader == Some(false)

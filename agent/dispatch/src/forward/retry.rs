@@ -17,16 +17,17 @@ use std::time::Duration;
 pub(crate) const BLOCKED_MIN: Duration = RELEASE_INTERVAL.saturating_sub(Duration::from_secs(1));
 const _: () = assert!(SERVER_HOLD.as_millis() < BLOCKED_MIN.as_millis());
 const RETRY: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
-/// A server retries only at its leader, and is not told when a new one becomes ready.
+/// Maximum backoff at a server. It is short, since a server retries only at its leader, and is not told when a new one
+/// becomes ready.
 const SERVER_RETRY_MAX: Duration = Duration::from_millis(160);
 
-/// What to do next.
+/// What to do after an attempt at a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision<T> {
     Done(T),
     /// The response was lost, and a retry could apply the write twice.
     Unknown,
-    /// The hold time is over, or the request has been forwarded.
+    /// Fail the request: its hold time is over, or it was forwarded and the sender retries it.
     GiveUp(Unserved),
     /// Retry after this backoff, or as soon as a leader is known.
     Retry(Duration),
@@ -35,18 +36,18 @@ pub enum Decision<T> {
 /// The retry state of one request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RetryState {
-    /// 0 at the origin, which is the agent that the client called.
+    /// How often the request was forwarded: 0 at the origin, which is the agent that the client called.
     pub hops: u8,
     pub operation: Operation,
-    /// The request is retried until then.
+    /// The time until which the request is retried.
     pub hold_until: Instant,
     pub tries: u32,
     /// A response was lost: the write may have been applied.
     lost: bool,
     backoff: Backoff,
-    /// For how long this agent holds the request.
+    /// The hold time: for how long this agent retries the request.
     hold: Duration,
-    /// Until then, the hold time starts again after each attempt that has waited at a server.
+    /// The end of a blocking query. Until then, the hold time restarts after each attempt that has blocked at a server.
     blocks_until: Option<Instant>,
     attempt_start: Instant,
 }
@@ -66,7 +67,7 @@ impl RetryState {
         }
     }
 
-    /// For a request whose first attempt begins now. The origin holds it longest, and the second server not at all.
+    /// The state for a request that begins now. The origin retries it longest, and the second server not at all.
     fn starting(hops: u8, operation: Operation, hold: Duration, blocks_until: Option<Instant>, now: Instant) -> Self {
         let hold = match hops {
             0 => hold,
@@ -78,7 +79,7 @@ impl RetryState {
 
     /// Decides what to do after an attempt. A forwarded request is not retried unless it has a hold time.
     pub(crate) fn after<T>(&mut self, attempt: Attempt<T>, now: Instant, rng: &mut Rng) -> Decision<T> {
-        // Connections that cannot be opened take as long.
+        // An attempt to reach an unreachable server may take as long, but has not blocked.
         let has_blocked = now.since(self.attempt_start) >= BLOCKED_MIN
             && !matches!(attempt, Attempt::Unserved(Unserved::Unreachable));
         if has_blocked && self.blocks_until.is_some_and(|until| self.attempt_start < until) {
@@ -108,7 +109,7 @@ impl RetryState {
         Decision::Retry(self.backoff.delay(rng))
     }
 
-    /// A new leader is usually ready in a moment, so the backoff starts again.
+    /// Notes the start of an attempt. A new leader resets the backoff, since it is usually ready in a moment.
     const fn begin_attempt(&mut self, now: Instant, has_new_leader: bool) {
         self.attempt_start = now;
         if has_new_leader {
@@ -162,8 +163,8 @@ pub async fn with_retries<H: Host, T, F: Future<Output = Attempt<T>>>(
     retry(host, hops, operation, Urgency::Caller, None, |_| false, attempt).await
 }
 
-/// As [`with_retries`]. Until `blocks_until`, the hold time starts again after each attempt that has waited at a server.
-/// A server does not hold a request for a reason that `is_final`.
+/// As [`with_retries`]. Until `blocks_until`, the hold time restarts after each attempt that has blocked at a server. A
+/// forwarded request is not retried after a failure for which `is_final` returns `true`.
 pub(crate) async fn retry<H: Host, T, F: Future<Output = Attempt<T>>>(
     host: &H,
     hops: u8,
@@ -196,7 +197,7 @@ pub(crate) async fn retry<H: Host, T, F: Future<Output = Attempt<T>>>(
             Decision::GiveUp(reason) => return Err(reason),
             Decision::Retry(delay) if is_busy => stretched(delay.max(overload_delay(host))),
             Decision::Retry(delay) if host.facts().config.server => delay.min(SERVER_RETRY_MAX),
-            // The time that a server has held the attempt counts, or a failover would take longer.
+            // Subtract the time that a server has held the attempt, or a failover would take longer.
             Decision::Retry(delay) => stretched(delay).saturating_sub(host.now().since(retry.attempt_start)),
         };
         host.pause(delay.min(retry.hold_until.since(host.now())), leadership).await;
@@ -213,12 +214,12 @@ fn is_own_problem<H: Host>(host: &H, reason: Unserved) -> bool {
     reason == Unserved::NotCaughtUp && host.view().leader.is_some()
 }
 
-/// The time until a retry of background work: the delay of its backoff or of an overloaded server, stretched.
+/// The delay before background work is retried: `delay` or a server's longer retry-after, scaled by the cluster's size.
 pub fn retry_delay<H: Host>(host: &H, delay: Duration) -> Duration {
     servers::timing(host).stretched(delay.max(overload_delay(host)))
 }
 
-/// About the delay that an overloaded server has set, while that lasts.
+/// The retry-after delay of an overloaded server, with jitter; zero if none applies.
 fn overload_delay<H: Host>(host: &H) -> Duration {
     let retry_after = servers::table(host).retry_after(host.now());
     retry_after.map_or(Duration::ZERO, |delay| delay / 2 + host.rng().span(delay))

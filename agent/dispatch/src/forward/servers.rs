@@ -17,14 +17,14 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug)]
 pub enum Target {
     Here,
-    /// From a follower.
+    /// To the leader, from a follower.
     Leader([SocketAddr; 1]),
-    /// From a client agent.
+    /// To any server, from a client agent.
     AnyServer,
 }
 
 impl Target {
-    /// For a request with this placement, which has been forwarded `hops` times.
+    /// The target of a request with this placement, which has been forwarded `hops` times.
     pub fn of<H: Host>(host: &H, placement: Placement, hops: u8) -> Result<Self, Unserved> {
         match placement {
             _ if !host.facts().config.server => Ok(Self::AnyServer),
@@ -41,7 +41,7 @@ impl Target {
     }
 }
 
-/// The result of an attempt that no server has served. `denied` gives it for a server that has refused this agent.
+/// Converts an RPC error into an attempt's result. `denied` builds the result if the server has refused this agent.
 pub fn failed_attempt<T>(error: RpcError, denied: impl FnOnce(String) -> Attempt<T>) -> Attempt<T> {
     match error {
         RpcError::Lost => Attempt::Lost,
