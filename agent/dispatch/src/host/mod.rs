@@ -35,7 +35,7 @@ pub trait Host: Clock + StateMachine + Transport + Machine + Sized {
     /// The agent's configuration and identity.
     fn facts(&self) -> &Facts;
 
-    /// The state between requests.
+    /// The state that the agent keeps between requests.
     fn state(&self) -> &State;
 
     /// The resolver from tokens to callers, which also holds the agent's own tokens.
@@ -97,7 +97,7 @@ pub trait StateMachine {
     /// Waits until [`Self::view`] has applied this index; `false` when the deadline comes first.
     fn reach(&self, index: Index, deadline: Instant) -> impl Future<Output = bool> + Send;
 
-    /// Evaluates a read; `true` when an equal one was cached for the same state.
+    /// Evaluates a read in `view`. The flag is `true` if the result of an equal read was cached for the same state.
     fn find(&self, view: &Arc<View>, read: &Read) -> (Found, bool);
 
     /// Waits until the response of a blocking read has changed, or until `until`.
@@ -112,7 +112,7 @@ pub trait Transport {
     /// The open connections to server ports.
     fn connections(&self) -> Vec<ConnectionKey>;
 
-    /// Closes those that have had no request for [`Timing::idle_timeout`].
+    /// Closes the connections that have had no request for [`Timing::idle_timeout`].
     fn close_idle(&self, timing: Timing);
 
     /// Sends no further request on a connection. It closes once those in progress have their responses.
@@ -137,7 +137,7 @@ pub trait Machine: Clock {
     /// The index in the ACL bootstrap reset file, if there is one. The file is removed if the index equals `last`.
     fn reset_file(&self, last: Index) -> Option<Index>;
 
-    /// Collects data that only the process and its machine have.
+    /// Serves a request for data of the process or its machine, rather than of the catalog.
     fn survey(&self, survey: Survey, call: &Call, view: &View) -> impl Future<Output = Reply> + Send;
 
     /// Generates a private key. The simulator does so without cryptography.
