@@ -24,8 +24,8 @@ pub(crate) fn is_live(local: &LocalView, store: &Store, node: &str) -> bool {
     local.members.iter().any(|member| member.is_live() && !member.is_foreign() && folded(&member.name) == node)
 }
 
-/// Records a monitor's report. `node` is the sender's node, if the server port has verified it.
-/// `is_trusted`: whether it has a server's certificate, or needs none.
+/// Records a monitor's report. `node` is the sender's node, if the server port has verified it. `is_trusted`: whether
+/// the sender has a server's certificate, or needs none.
 pub(crate) fn receive<H: Host>(host: &H, node: Option<&str>, is_trusted: bool, report: Report) -> Response {
     let view = host.view();
     if !view.leading || !view.caught_up {

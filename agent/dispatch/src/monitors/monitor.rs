@@ -17,12 +17,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often runs begin, and changed votes are sent.
+/// How often due checks are started, and changed votes are sent.
 const TICK: Duration = Duration::from_millis(100);
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(4);
 
-/// `probe` must connect only to what the configuration allows.
+/// Runs this agent's monitor while it is enabled. `probe` must connect only to what the configuration allows.
 pub async fn run<H: Host, F: Future<Output = Outcome>>(
     host: &H,
     state: &State,
@@ -106,7 +106,7 @@ async fn report<H: Host>(host: &H, state: &State, config: &MonitorConfig) {
     }
 }
 
-/// Sends a report to the leader itself, since followers forward only that of an agent without gossip.
+/// Sends a report directly to the leader, since followers forward only the reports of agents without gossip.
 async fn send<H: Host>(host: &H, report: Report) -> Response {
     if host.view().leading {
         return leader::receive(host, Some(&host.facts().node_name), true, report);
@@ -116,7 +116,7 @@ async fn send<H: Host>(host: &H, report: Report) -> Response {
     let judge = |response| match response {
         Ok(Response::NotLeader) | Err(RpcError::Unsupported { .. } | RpcError::Denied(_)) => Verdict::Next,
         Ok(response) => Verdict::Accept(response),
-        // After a failure the votes are older than they say, so a new report is made.
+        // Do not try the next server: the ages in this report are outdated by now, so the caller builds a new one.
         Err(_) => Verdict::Accept(Response::NotLeader),
     };
     let response = servers::send(host, policy, |link| async move { Ok(link.send(report, TIMEOUT).await) }, judge);

@@ -14,10 +14,10 @@ use lictor_core::act::AgentAction;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Far below the minute that a service must be critical.
+/// How often the protected instances are determined: far below the minute that one must be critical to be deregistered.
 const INTERVAL: Duration = Duration::from_secs(10);
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// How often the services with a minimum are read. That costs no request.
+/// How often the services with a minimum number of instances are read. That needs no request to a server.
 const MINIMUMS_INTERVAL: Duration = Duration::from_secs(2);
 
 pub async fn run<H: Host>(host: &H) {
@@ -56,7 +56,8 @@ async fn protect<H: Host>(host: &H) {
         for check in critical {
             let key = check.service_id.folded();
             if below.as_ref().is_none_or(|below| below.contains(&key)) {
-                // The last instances to recover need another run, and after an outage the catalog may lack failures.
+                // Extend the protection: the last instances to recover need another run of their checks, and after an
+                // outage the catalog may lack failures.
                 let end = until.entry(key).or_default();
                 *end = (host.now() + RECOVERY + check.interval).max(*end);
             }

@@ -88,7 +88,7 @@ fn failing_instances(
         .map(|name| store.endpoints_of(name).map(|instance| instance.name.folded()).collect());
     let is_selected = |target: &Target| {
         let check = target.check();
-        // The catalog's own troubles have the removed ones.
+        // Without `?service`, omit instances that callers have removed: the catalog's troubles already list them.
         selected
             .as_ref()
             .map_or_else(|| target.status().is_none(), |names| names.contains(&check.service_name.folded()))
@@ -126,7 +126,8 @@ fn failing_instances(
     troubles
 }
 
-/// The usual remedy takes the instance out. That needs others that serve its callers, or it could empty a subset.
+/// Replaces the default remedy, which takes the instance out, unless the instance itself is the suspect. Without other
+/// instances that serve its callers, that remedy could empty a subset.
 fn with_remedy(trouble: WireTrouble, suspect: Suspect) -> WireTrouble {
     let remedy = match suspect {
         Suspect::Instance => return trouble,

@@ -29,7 +29,7 @@ use std::collections::BTreeMap;
 const ROWS_MAX: usize = 1000;
 const INSTANCES_MAX: usize = 5;
 const WARNINGS_MAX: usize = 200;
-/// A row is marked from this share of failed calls.
+/// The share of failed calls from which a row is marked as failing.
 const FAILING_SHARE: f64 = 0.01;
 
 pub(crate) fn respond<H: Host>(host: &H, request: &RequestContext<'_>, caller: &Caller) -> Attempt<Reply> {
@@ -65,7 +65,7 @@ fn record<H: Host>(host: &H, view: &View, call: &Call, caller: &Caller) -> Resul
         target.datacenter.clear();
     }
 
-    // Through a load balancer, one sidecar would count once for each server.
+    // Use one node name at the shared port: behind a load balancer, a sidecar would count once for each server.
     let agent = call.agent.as_ref().unwrap_or_else(|| &host.facts().node_name);
     let node = if call.params.has(AT_SHARED_PORT) { SHARED_NODE } else { agent };
     let now = host.now();
@@ -149,7 +149,7 @@ fn row<'a>(flow: &'a Flow, addresses: &mut Addresses<'a>, now: Instant) -> WireF
     }
 }
 
-/// Also returns whether the reader may not see some.
+/// The instances with the most errors or the highest latency, and whether ACLs hide any instance from the reader.
 fn worst_instances<'a>(flows: &[&'a Flow], addresses: &mut Addresses<'a>) -> (Vec<WireCalledInstance>, bool) {
     let mut sums: BTreeMap<_, Averages> = BTreeMap::new();
     for flow in flows.iter().filter(|flow| flow.datacenter.is_empty()) {
@@ -185,7 +185,7 @@ fn worst_instances<'a>(flows: &[&'a Flow], addresses: &mut Addresses<'a>) -> (Ve
 struct Addresses<'a> {
     store: &'a Store,
     permissions: &'a Permissions,
-    /// By service, and then by `HOST:PORT`.
+    /// The instances, by service and then by `HOST:PORT`.
     instances: BTreeMap<&'a str, BTreeMap<String, &'a Service>>,
 }
 
@@ -217,7 +217,7 @@ impl<'a> Addresses<'a> {
     }
 }
 
-/// Whether permissions for all callers decide about each request to the service.
+/// Whether a wildcard intention for the service has L7 permissions, which decide on each request of any caller.
 fn has_wildcard_permissions(store: &Store, service: &str) -> bool {
     let intentions = store.config_entries().service_intentions(service);
     let mut sources = intentions.into_iter().flat_map(|intentions| &intentions.sources);
@@ -226,7 +226,7 @@ fn has_wildcard_permissions(store: &Store, service: &str) -> bool {
 
 /// Whether the flow of this calling service raises the warning `calls-undelivered`.
 fn raises_warning(store: &Store, caller: &str, flow: &Flow) -> bool {
-    // Without permissions, intentions deny all calls of a caller or none. Its earlier successes then say nothing.
+    // Without L7 permissions, intentions deny all calls of a caller or none, so earlier successes do not matter.
     let is_denied = flow.is_denied() && !has_wildcard_permissions(store, &flow.service);
     (is_denied || flow.is_mostly_undelivered())
         && !flow.service.is_empty()
@@ -285,8 +285,8 @@ fn describe(source: &str, flow: &Flow, failure: &str) -> String {
     format!("{extent}calls from {source} to {} are undelivered: {failure}", flow.target())
 }
 
-/// The rates by caller and service, for up to `ROWS_MAX` pairs, the worst first. A new leader has none, since its
-/// sums would be too low. A sidecar without a service has the empty name.
+/// The call rates by caller and service, for the worst `ROWS_MAX` pairs. Empty at a new leader, whose sums would be too
+/// low. A sidecar without a service has the empty name.
 pub fn rates(
     monitoring: &Monitoring,
     view: &View,

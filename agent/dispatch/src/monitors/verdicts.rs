@@ -20,7 +20,7 @@ const INTERVAL_AFTER_WRITE: Duration = Duration::from_millis(50);
 pub async fn run<H: Host>(host: &H, state: &State) {
     loop {
         let leadership = host.leadership();
-        // The table must know when this server began to lead, also if nothing is reported.
+        // Update the traffic table even without reports, so that it knows when this server began to lead.
         drop(state.monitoring().traffic(&host.view(), host.now()));
         let (command, mut interval, new_voter) = {
             let mut tally = state.monitoring().tally();
@@ -30,7 +30,7 @@ pub async fn run<H: Host>(host: &H, state: &State) {
             (command, if is_idle { IDLE_INTERVAL } else { INTERVAL }, Arc::clone(&tally.work).notified_owned())
         };
         if let Some(command) = command {
-            // Verdicts that are lost are found again.
+            // Ignore a failure: lost verdicts are computed again.
             let _ = host.write(Command::Health(command), host.now() + CALL_TIMEOUT).await;
             interval = INTERVAL_AFTER_WRITE;
         }

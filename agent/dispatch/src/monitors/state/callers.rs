@@ -19,15 +19,15 @@ use uuid::Uuid;
 const VOTERS_MIN: usize = 2;
 const FIRST_REMOVAL: Duration = Duration::from_secs(30);
 const LONGEST_REMOVAL: Duration = Duration::from_secs(300);
-/// A caller succeeds where at most one of so many of its requests fails.
+/// A caller counts as served if at most one in this many of its requests fails.
 const REQUESTS_PER_FAILURE: u64 = 20;
 const VOTES_MAX: usize = 100_000;
-/// In bytes.
+/// Maximum length of the failure reason in a vote, in bytes.
 const REASON_MAX: usize = 200;
 
 /// The sender of a report.
 pub(crate) struct Reporter<'a> {
-    /// Folded.
+    /// The lowercase name of the reporter's node.
     pub(crate) node: Arc<str>,
     pub(crate) token: Option<Uuid>,
     pub(crate) permissions: &'a Permissions,
@@ -39,44 +39,44 @@ pub(crate) struct TooManyVotes;
 
 #[derive(Debug, Default)]
 pub(crate) struct Callers {
-    /// By target.
+    /// The instances with reports, by the ID of their target.
     instances: BTreeMap<u64, ReportedInstance>,
     /// The number of votes of each token.
     charges: BTreeMap<Option<Uuid>, usize>,
-    /// When this leader began to count, and when it last searched the catalog for verdicts.
+    /// When this leader began to count votes. `searched` is when it last looked for existing verdicts in the catalog.
     started: Option<Instant>,
     searched: Option<Instant>,
-    /// The last restore by then.
+    /// The ID of the catalog's last restore. Another restore resets this state.
     restore: Option<u64>,
 }
 
 #[derive(Debug)]
 struct ReportedInstance {
     target: Target,
-    /// By folded node name.
+    /// The votes, by the lowercase name of the caller's node.
     votes: BTreeMap<Arc<str>, CallerVote>,
     /// The address and the port that the votes are about.
     endpoint: (String, u16),
-    /// The end and the length of its last removal.
+    /// The end and the duration of the instance's last removal.
     removal: Option<(Instant, Duration)>,
     is_removed: bool,
-    /// Why it is not removed.
+    /// Why the instance is not removed despite its failures; empty if there is no such reason.
     obstacle: &'static str,
 }
 
-/// How the other instances in a caller's report serve it, from the worst to the best.
+/// How well the other instances in a caller's report serve that caller, from the worst to the best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Comparison {
     /// The report has no other instance.
     Missing,
     Failing,
-    /// Only instances on its own node serve it.
+    /// Only instances on the caller's own node serve it.
     Local,
     Served,
 }
 
 impl Comparison {
-    /// Why the failures of callers do not count, if this is the best that one of them reports.
+    /// Why callers' failures do not count against an instance, if this is the best comparison that any of them reports.
     const fn obstacle(self) -> Option<&'static str> {
         match self {
             Self::Missing => Some(
@@ -149,7 +149,7 @@ impl Callers {
         self.instances.is_empty()
     }
 
-    /// Results for an address that no instance has are ignored.
+    /// Records a caller's report as votes. Results for an address that no instance has are ignored.
     pub(crate) fn receive(
         &mut self,
         store: &Store,
@@ -227,7 +227,8 @@ impl Callers {
         })
     }
 
-    /// At the limit, the token with the most votes loses them, or must wait. Returns the number of votes before that.
+    /// Enforces `VOTES_MAX` by dropping the votes of the token with the most. Fails if that is `token` itself. Returns
+    /// the number of votes before the eviction.
     fn make_room(&mut self, token: Option<Uuid>) -> Result<usize, TooManyVotes> {
         let total: usize = self.charges.values().sum();
         if total < VOTES_MAX {
@@ -268,7 +269,7 @@ impl Callers {
             *self.charges.entry(vote.token).or_default() += 1;
         }
 
-        // The first reports that reach a new leader may be a minority.
+        // Wait for one interval: the first reports that reach a new leader may come from a minority.
         let is_ready = now.since(*self.started.get_or_insert(now)) >= interval;
         let mut removals_left = BTreeMap::new();
         let mut decided = BTreeSet::new();
@@ -319,8 +320,8 @@ impl Callers {
             .collect()
     }
 
-    /// The selected instances that fail for a caller, each with a description. Of those whose callers fail everywhere, one
-    /// stands for its service.
+    /// The selected instances that fail for a caller, each with a description. If callers fail at all instances of a
+    /// service, only one of those is returned.
     pub(crate) fn failures(
         &self,
         is_selected: impl Fn(&Target) -> bool,
@@ -356,7 +357,7 @@ fn describe<'a>(failures: impl Iterator<Item = &'a CallerVote> + Clone, voters: 
 }
 
 impl ReportedInstance {
-    /// Each node has one vote, which a listed token keeps against others. Returns whether the node is new.
+    /// Records a node's vote, and returns whether it is its first. An unlisted reporter cannot replace a listed one's.
     fn cast(&mut self, node: &Arc<str>, vote: CallerVote) -> bool {
         if !vote.is_listed && self.votes.get(node).is_some_and(|earlier| earlier.is_listed) {
             return false;
@@ -372,7 +373,7 @@ impl ReportedInstance {
         self.comparison() == Comparison::Served
     }
 
-    /// The best among the callers for which it fails.
+    /// The best `Comparison` among the callers for which this instance fails.
     fn comparison(&self) -> Comparison {
         let failures = self.votes.values().filter(|vote| vote.has_failed);
         failures.map(|vote| vote.others).max().unwrap_or(Comparison::Missing)
@@ -388,7 +389,7 @@ impl ReportedInstance {
         }
     }
 
-    /// Follows the catalog, and returns whether anything is left to remember.
+    /// Updates this entry from the catalog, and drops expired votes. Returns whether the entry is still needed.
     fn refresh(&mut self, store: &Store, now: Instant) -> bool {
         if self.is_suspected() {
             let check = self.target.check();

@@ -52,7 +52,7 @@ impl Monitoring {
         }
     }
 
-    /// With a listener for its next change.
+    /// The current monitor configuration, and a future that completes at its next change.
     pub(crate) fn config(&self) -> (Arc<MonitorConfig>, Notified<'_>) {
         let change = self.config_change.notified();
         (Arc::clone(&lock(&self.config)), change)
@@ -66,14 +66,14 @@ impl Monitoring {
         lock(&self.tally)
     }
 
-    /// The table of this view's leadership, without expired reports.
+    /// Locks the traffic table, after resetting it if leadership has changed, and removing expired reports.
     pub(super) fn traffic(&self, view: &View, now: Instant) -> MutexGuard<'_, TrafficTable> {
         let mut table = lock(&self.traffic);
         table.advance(view, now);
         table
     }
 
-    /// Adds up the reports without the table's lock, so that new ones do not wait.
+    /// The sum of the traffic reports, cached or new. It is computed without the table's lock, so reports do not wait.
     pub(super) fn traffic_summary(&self, view: &View, now: Instant) -> Arc<Summary> {
         let mut table = self.traffic(view, now);
         if let Some(summary) = table.cached_summary(now) {

@@ -10,15 +10,15 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a monitor may be silent, and how long the last one then waits before it decides alone.
+/// How long a monitor may be silent before it is dropped, and how long a sole remaining one waits to decide alone.
 pub(super) const ABSENCE_MAX: Duration = Duration::from_secs(30);
 /// Minimum time between two writes that change only an output.
 pub(crate) const OUTPUT_INTERVAL: Duration = Duration::from_secs(300);
-/// How long instances stay registered after their service has reached its minimum again, beside their interval.
+/// How long critical instances stay registered after their service is back at its minimum, plus their check interval.
 pub(crate) const RECOVERY: Duration = Duration::from_secs(60);
-/// How often a poll is reviewed whose decision depends on the health of other instances, or of its node.
+/// How often a poll is reviewed if its decision depends on the health of other instances, or of its node.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(2);
-/// The end of a state that lasted at the last review.
+/// A placeholder for the end time of a state that still lasted at the last review.
 const ONGOING: Instant = Instant(u64::MAX);
 
 #[derive(Debug)]
@@ -31,7 +31,7 @@ pub(super) struct ReceivedVote {
     pub(super) duration: Duration,
 }
 
-/// One of the monitors of a target.
+/// A monitor that is assigned to a target, with its latest vote.
 #[derive(Debug)]
 pub(super) struct Ballot {
     pub(super) monitor: Arc<str>,
@@ -57,7 +57,7 @@ pub(super) enum Choice {
     /// The voter reaches no instance of the service, so the fault may be its own.
     Ignored,
     Refused,
-    /// The service does not list the caller.
+    /// The service does not list the caller among its reporters.
     Unlisted,
     /// There is no vote, or it has expired or needs another run.
     Pending,
@@ -93,11 +93,11 @@ pub(super) struct Poll {
     pub(super) target: Target,
     pub(super) ballots: Vec<Ballot>,
     pub(super) needs_monitors: bool,
-    /// The poll's key in the queue of reviews.
+    /// When the poll is reviewed next, which is also its key in `Tally::reviews`.
     pub(super) due: Option<Instant>,
     /// Until when a majority agreed on a status, or when the poll began.
     decided: Instant,
-    /// Until when it had more than one monitor with a vote.
+    /// Until when the poll had votes from more than one monitor.
     shared: Option<Instant>,
     written: Option<Instant>,
     protected: Option<Instant>,
@@ -105,7 +105,7 @@ pub(super) struct Poll {
 
 impl Poll {
     pub(super) fn new(target: Target, store: &Store, now: Instant) -> Self {
-        // The last leader may have seen its service below the minimum.
+        // Start as protected: the previous leader may have seen the target's service below its minimum.
         let protected = store.has_minimum_for(target.check()).then_some(now);
         Self {
             target,
@@ -123,7 +123,7 @@ impl Poll {
         format!("{}/{}", self.target.check().node, self.target.check().id)
     }
 
-    /// The folded name of its service.
+    /// The lowercase name of the target's service.
     pub(super) fn service(&self) -> Arc<str> {
         self.target.check().service_name.folded()
     }
@@ -140,7 +140,7 @@ impl Poll {
             _ if now.since(vote.ended) > vote_ttl(self.target.test()) => Choice::Pending,
             (Some(status), _) if status == Status::Passing || !self.is_reachability() => Choice::Status(status),
             (_, None) => Choice::Ignored,
-            // It has failed twice, and has reached another instance since the first time.
+            // The failure counts once the monitor has seen it twice, and has reached another instance since the first.
             (Some(status), Some(reached))
                 if !vote.duration.is_zero() && reached + vote.duration > vote.ended + timeout =>
             {
@@ -177,7 +177,8 @@ impl Poll {
             self.protected = Some(now);
         }
 
-        // A check of the shared port that has never run must neither keep its initial status nor hold its ID.
+        // If all monitors refuse a check of the shared port that has never run, make it critical. It must neither keep
+        // its initial status nor hold its ID.
         if let Some((refusal, true)) = self.problem(now)
             && is_shared_node(&check.node)
             && matches!(self.target.test(), Test::Check(_))
@@ -187,7 +188,7 @@ impl Poll {
             return Some(Decision::Status(Status::Critical, refusal.to_owned()));
         }
 
-        // A monitor whose look-up fails might refuse the address too.
+        // If a monitor refuses the address, a sole voter must not decide: with a working look-up it might refuse too.
         let may_refuse = self.ballots.iter().any(|ballot| ballot.refusal().is_some())
             && !self.ballots.iter().flat_map(|ballot| &ballot.vote).any(|vote| vote.is_allowed);
         let may_decide = voters > 1 || !(awaits_monitors || may_refuse || within(self.shared, ABSENCE_MAX));
@@ -218,7 +219,7 @@ impl Poll {
         decision
     }
 
-    /// The next time at which its decision or its problem may change, although its votes and its target do not.
+    /// The next time at which the poll's decision or problem may change without a change of its votes or target.
     pub(super) fn next_review(&self, now: Instant) -> Option<Instant> {
         let test = self.target.test();
         let expiries =
@@ -254,7 +255,7 @@ impl Poll {
         let has_new_contact = if is_ranked {
             votes.clone().all(|vote| vote.contact != self.target.contact())
         } else {
-            // Only the output can show a closed port then.
+            // An unranked failure stores no `Contact`, so only its output can show a closed port.
             let is_closed = |output: &str| Contact::from_output(&check.kind, output) == Contact::Closed;
             has_new_output && votes.clone().all(|vote| is_closed(&vote.finding.text) != is_closed(&check.output))
         };
@@ -273,7 +274,7 @@ impl Poll {
         now.since(self.decided) > ABSENCE_MAX.saturating_add(self.target.test().timing().1)
     }
 
-    /// Why its status is not kept current, and whether that is because all monitors refuse it.
+    /// Why the target's status is not kept current, and whether that is because all monitors refuse the target.
     pub(super) fn problem(&self, now: Instant) -> Option<(&str, bool)> {
         let has = |choice| self.ballots.iter().any(|ballot| self.choice(ballot, now) == choice);
         let text = match self.ballots.first() {

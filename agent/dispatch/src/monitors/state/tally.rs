@@ -22,7 +22,7 @@ const MONITORS_PER_TARGET: usize = 3;
 /// How long after the first report nothing is assigned, so that the first monitor does not get all targets.
 const ASSIGNMENT_DELAY: Duration = Duration::from_millis(1500);
 pub(super) const VERDICTS_MAX: usize = 256;
-/// A response takes no further assignment above this size, in bytes.
+/// Size in bytes from which no further assignment is added to a response.
 const ASSIGNMENTS_SIZE: usize = 256 << 10;
 
 #[derive(Debug, Default)]
@@ -31,7 +31,7 @@ struct Monitor {
     permissions: Permissions,
     first_heard: Instant,
     last_heard: Instant,
-    /// Whether it knew of others when it was first heard.
+    /// Whether the monitor knew of other monitors when it first reported to this leader.
     had_peers: bool,
     is_assigned: bool,
     is_server: bool,
@@ -39,7 +39,7 @@ struct Monitor {
 }
 
 impl Monitor {
-    /// Servers have the definitions of the shared node anyway, so they need no token for it.
+    /// Whether this monitor may vote on the target. Servers store the shared node's checks, so need no token for them.
     fn may_vote_on(&self, target: &Target) -> bool {
         (self.is_server && is_shared_node(&target.check().node)) || target.permits(&self.permissions)
     }
@@ -48,23 +48,23 @@ impl Monitor {
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     epoch: u64,
-    /// By folded node name.
+    /// The monitors, by lowercase node name.
     monitors: BTreeMap<Arc<str>, Monitor>,
     polls: BTreeMap<u64, Poll>,
     by_group: BTreeMap<TargetGroup, Vec<u64>>,
-    /// The polls on addresses, by the folded name of their service.
+    /// The IDs of the polls that test an instance's address, by the lowercase name of its service.
     by_service: BTreeMap<Arc<str>, BTreeSet<u64>>,
     /// The polls to review at the next opportunity.
     changed: BTreeSet<u64>,
-    /// The others that have a timer.
+    /// The scheduled reviews of polls: when each is due, and the poll's ID.
     reviews: BTreeSet<(Instant, u64)>,
-    /// The polls that have a problem, by whether it is a refusal.
+    /// The IDs of the polls with a problem: at index 1 those that all monitors refuse, at index 0 the others.
     problems: [BTreeSet<u64>; 2],
-    /// What all polls depend on: whether monitors are awaited, and the index of the config entries.
+    /// The inputs whose change makes all polls due: whether monitors are awaited, and the index of the config entries.
     basis: (bool, Index),
-    /// The verdicts of `Decision::Unknown` that end earlier ones on addresses that monitors no longer test.
+    /// `Decision::Unknown` verdicts, which clear earlier verdicts on addresses that monitors no longer test.
     withdrawals: BTreeMap<TargetGroup, Vec<Verdict>>,
-    /// The state that the targets are from.
+    /// The version of the catalog from which the targets were read.
     source: Option<TargetVersion>,
     pub(crate) callers: Callers,
     /// Notified when a monitor appears, or the first caller reports.
@@ -83,7 +83,7 @@ impl Tally {
         }
     }
 
-    /// For a cluster without monitors.
+    /// Drops all targets and their polls. Called in a cluster without monitors.
     pub(crate) fn forget_targets(&mut self) {
         self.polls.clear();
         self.by_group.clear();
@@ -227,7 +227,7 @@ impl Tally {
         if let Entry::Occupied(mut others) = self.by_service.entry(poll.service())
             && others.get_mut().remove(&id)
         {
-            // Its votes may have been the evidence for theirs.
+            // Review the service's other polls: this poll's votes may have been the evidence that theirs count.
             match others.get().first() {
                 Some(other) => drop(self.changed.insert(*other)),
                 None => drop(others.remove()),
@@ -283,7 +283,7 @@ impl Tally {
             tracing::info!(check = ?poll.name(), "deregistering the subject of a check that was critical for too long");
         }
 
-        // A verdict may be lost.
+        // Review again at once after a verdict, since its write may be lost.
         let due = if decision.is_some() { Some(now) } else { poll.next_review(now) };
         if let Some(old) = std::mem::replace(&mut poll.due, due) {
             self.reviews.remove(&(old, id));
@@ -371,8 +371,8 @@ impl Tally {
     }
 }
 
-/// Gives a target its first three monitors, from different zones if possible. One that refuses it keeps it, but does
-/// not count.
+/// Assigns a target to its three highest-ranked monitors, from different zones if possible. A monitor that refuses the
+/// target stays assigned, but does not count towards the three.
 fn assign(poll: &mut Poll, monitors: &mut BTreeMap<Arc<str>, Monitor>) {
     let id = poll.target.id();
     let check = poll.target.check();

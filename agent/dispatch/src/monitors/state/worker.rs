@@ -13,7 +13,7 @@ use std::sync::Arc;
 struct LastRun {
     finding: Finding,
     ended: Instant,
-    /// When its status was first found.
+    /// Since when the runs have had the status of `finding`.
     since: Instant,
     is_allowed: bool,
     contact: Contact,
@@ -26,9 +26,9 @@ pub(crate) struct Worker {
     targets: BTreeMap<u64, Option<LastRun>>,
     /// Targets whose assignment has not arrived.
     requested: BTreeSet<u64>,
-    /// By the end of their runs, so that none waits for ever.
+    /// The targets with an unsent vote, ordered by the end of their last run, so that none is starved.
     unsent: BTreeSet<(Instant, u64)>,
-    /// The runs of removed targets, which must not keep their places.
+    /// The running checks of removed targets, which must be aborted to free their slots.
     pub(crate) cancelled: Vec<Run>,
     has_changes: bool,
     session: u64,
@@ -60,7 +60,7 @@ impl Worker {
         Report { has_peers: self.has_peers, digest: digest(self.targets.keys()), requested, votes, ..Report::default() }
     }
 
-    /// The leader may lack any vote.
+    /// Queues all votes to be sent again, since the leader may lack any of them.
     pub(crate) fn resend(&mut self) {
         self.unsent = self.targets.iter().filter_map(|(target, run)| Some((run.as_ref()?.ended, *target))).collect();
         self.has_changes = true;
@@ -115,7 +115,7 @@ impl Worker {
         let contact = outcome.contact().unwrap_or_default();
         match outcome {
             Outcome::Forbidden(text) => self.vote(target, Some(Finding { status: None, text }), contact, now),
-            // It says nothing about the target, so the last vote expires.
+            // This outcome says nothing about the target, so cast no vote and let the last one expire.
             Outcome::Lacking(_) | Outcome::Stopped => {}
             _ => self.vote(
                 target,
@@ -126,7 +126,7 @@ impl Worker {
         }
     }
 
-    /// Without a finding, as below a threshold, the last one is repeated.
+    /// Records a vote for the next report. Without a `finding`, as below a check's threshold, repeats the last one.
     fn vote(&mut self, target: u64, finding: Option<Finding>, contact: Contact, now: Instant) {
         let Some(last) = self.targets.get_mut(&target) else { return };
         let Some(mut finding) = finding.or_else(|| Some(last.as_ref()?.finding.clone())) else { return };

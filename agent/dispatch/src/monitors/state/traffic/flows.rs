@@ -1,4 +1,4 @@
-//! Adds up the reports of sidecars by caller and target, and moves the calls that proxies have refused to their callers.
+//! Adds up the reports of sidecars by caller and target, and attributes the calls that proxies have refused to callers.
 
 use super::StoredReport;
 use super::recency::Recency;
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 const DENIED: &str = "denied by an intention";
-/// Fewer calls raise no warning.
+/// Minimum number of calls for a warning.
 const CALLS_MIN: u64 = 10;
 
 /// A caller: its service, or the node of a sidecar without one.
@@ -39,20 +39,20 @@ pub(crate) struct Flow {
     pub(crate) is_truncated: bool,
     calls: u64,
     pub(crate) rates: CallRates,
-    /// The part of the undelivered rate whose sidecars have not recovered since.
+    /// The rate of undelivered calls from sidecars that have not recovered since.
     unrecovered: f64,
-    /// The part of the denied rate that no intention for this caller explains.
+    /// The rate of denied calls that no intention for this caller explains.
     unintended: f64,
-    /// Whether those denied calls are enough for a warning.
+    /// Whether at least `CALLS_MIN` calls were denied without such an intention, which is enough for a warning.
     has_many_unintended: bool,
     recency: Recency,
-    /// The rate in each bucket.
+    /// The calls per second in each bucket of the latency histogram.
     latency: [f64; BOUNDS.len() + 1],
     pub(crate) last_failure: String,
     pub(crate) failed_at: String,
-    /// The rates of failures and of 4xx at the sidecar that has reported the last failure.
+    /// The rates of failures and of 4xx at the sidecar that `last_failure` is from. Higher rates replace that text.
     failure_weight: (f64, f64),
-    /// Sorted by address. Most flows have few, for which a map's first node would be too large.
+    /// The averages of each instance, sorted by address. Most flows have few, for which a map would waste memory.
     pub(crate) instances: Vec<(String, Averages)>,
 }
 
@@ -112,7 +112,7 @@ impl Refusals {
 enum Refusal<'a> {
     DeniedRequests,
     DeniedConnections,
-    /// The text is the reported failure.
+    /// The proxy has failed the connections, for the reason in the text.
     FailedConnections(&'a str),
 }
 
@@ -176,7 +176,7 @@ impl Flow {
             *sum += rate(*count);
         }
 
-        // A target that a rollback has taken out of use has no further success, but its caller does.
+        // For a failing target, count successes at any of the caller's targets: after a rollback it gets no more calls.
         let is_failing = target.server_errors > 0 || target.undelivered > 0;
         let targets = if is_failing { &report.targets[..] } else { std::slice::from_ref(target) };
         let success_age_ms = targets.iter().filter_map(|target| target.success_age_ms).min();
@@ -208,8 +208,8 @@ impl Flow {
         }
     }
 
-    /// The rate in which the caller has counted refused calls. A denied request gets 403. A refused connection is
-    /// accepted and then closed, which fails a request on it.
+    /// The rate under which the caller has counted calls that were really refused. A denied request gets 403. A refused
+    /// connection is accepted and then closed, which fails a request on it.
     const fn apparent_rate(&mut self, refusal: Refusal<'_>) -> &mut f64 {
         match refusal {
             _ if self.is_tcp => &mut self.rates.ok,
@@ -218,7 +218,7 @@ impl Flow {
         }
     }
 
-    /// `rate`: this flow's part of the refusals.
+    /// Adds refused calls to this flow. `rate` is its part of `refusals`, in calls per second.
     fn refuse(&mut self, rate: f64, refusal: Refusal<'_>, refusals: &Refusals) {
         self.unrecovered = self.unrecovered.min(self.rates.undelivered);
         self.is_truncated |= refusals.is_truncated;
@@ -258,7 +258,7 @@ impl Flow {
         self.recency.have_failures_stopped()
     }
 
-    /// Whether at least half of enough calls were undelivered, or denied unintentionally.
+    /// Whether there were `CALLS_MIN` calls or more, and at least half were undelivered or denied unintentionally.
     pub(crate) fn is_mostly_undelivered(&self) -> bool {
         self.calls >= CALLS_MIN && 2.0 * (self.unrecovered + self.unintended) >= self.rates.total()
     }
@@ -268,7 +268,7 @@ impl Flow {
         self.has_many_unintended && self.last_failure == DENIED
     }
 
-    /// The upper bound of the bucket that has this quantile, as text; empty without a response.
+    /// The latency at this quantile as text: the upper bound of its histogram bucket. Empty if no call got a response.
     pub(crate) fn percentile(&self, quantile: f64) -> String {
         let mut remaining = quantile * self.latency.iter().sum::<f64>();
         let bucket = self.latency.iter().position(|rate| {
@@ -294,7 +294,7 @@ fn key<'a>(&(stored, target): &(&'a StoredReport, &'a TargetCalls)) -> Key<'a> {
     (source, &target.service, &target.subset, &target.datacenter)
 }
 
-/// The flows, the worst first. They are built and sorted in one vector, since a map of them takes several times the memory.
+/// Sums the reports into flows, the worst first. They are built in a vector, as a map takes several times the memory.
 pub(crate) fn add_up(reports: &[Arc<StoredReport>]) -> Vec<Flow> {
     let mut rows = Vec::new();
     for stored in reports {
@@ -321,7 +321,7 @@ pub(crate) fn add_up(reports: &[Arc<StoredReport>]) -> Vec<Flow> {
     flows
 }
 
-/// By source and service, and by reason.
+/// The sums of refused calls, by calling service, called service and reason.
 type RefusalSums<'a> = BTreeMap<(&'a str, &'a str, Refusal<'a>), Refusals>;
 
 fn add_up_refusals(reports: &[Arc<StoredReport>]) -> RefusalSums<'_> {
@@ -342,7 +342,8 @@ fn add_up_refusals(reports: &[Arc<StoredReport>]) -> RefusalSums<'_> {
     sums
 }
 
-/// `flows` are sorted by their keys. Those of callers that have not reported are appended.
+/// Adds the refused calls to their callers' `flows`, which must be sorted by key. Appends a flow for each caller that
+/// has not reported.
 fn move_refusals(sums: RefusalSums<'_>, flows: &mut Vec<Flow>) {
     let reported = flows.len();
     for ((source, service, refusal), refusals) in sums {

@@ -19,13 +19,13 @@ use uuid::Uuid;
 
 const INTERVAL: Duration = Duration::from_secs(10);
 const INTERVAL_MAX: Duration = Duration::from_secs(600);
-/// The intervals grow to keep all reports below this number in a second.
+/// Maximum number of reports per second from all sidecars. Their intervals are lengthened to stay below it.
 const REPORT_RATE_MAX: f64 = 200.0;
-/// In intervals.
+/// How long a report stays in the table, in report intervals.
 const REPORT_LIFETIME: u32 = 3;
 const ROWS_MAX: usize = 100_000;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
-/// For each row, how long the sum of all is reused. This bounds the share of time that readers can spend on adding.
+/// How long a summary is cached, per row of the table. This bounds the share of time spent on computing summaries.
 const REUSE_PER_ROW: Duration = Duration::from_micros(20);
 
 /// The accessor of a token.
@@ -82,15 +82,15 @@ pub(crate) struct Summary {
 pub(crate) struct TrafficTable {
     /// The epoch in which this server leads, and since when.
     leadership: Option<(u64, Instant)>,
-    /// The longest interval that a report has named while the table was incomplete.
+    /// The longest report interval that a sidecar has stated while this leader's table was still incomplete.
     inherited_interval: Duration,
     accounts: BTreeMap<Token, Account>,
     rows: usize,
-    /// The reports in a second that one token may send; `None` while all fit.
+    /// The reports per second that one token may send; `None` while the total is within `REPORT_RATE_MAX`.
     token_rate: Option<f64>,
     next_sweep: Option<Instant>,
     overflow_end: Option<Instant>,
-    /// With the end of its reuse.
+    /// The cached summary, and when it expires.
     summary: Option<(Arc<Summary>, Instant)>,
 }
 
@@ -116,7 +116,7 @@ impl TrafficTable {
         self.token_rate = token_rate(self.accounts.values().map(|account| account.reports.len()).collect());
     }
 
-    /// Returns the time until the sidecar's next report.
+    /// Stores a sidecar's report, and returns the time until its next one.
     pub(crate) fn receive(
         &mut self,
         token: Token,
@@ -129,7 +129,7 @@ impl TrafficTable {
         let mut interval = Duration::from_secs_f64(seconds).clamp(INTERVAL, INTERVAL_MAX);
         let is_empty = report.targets.is_empty() && report.denials.is_empty() && report.failed_connections.is_empty();
         if self.is_early(now) && !is_empty {
-            // The table does not show the size of the fleet yet.
+            // Keep the sidecar's previous interval: a new leader does not know the number of sidecars yet.
             interval = interval.max(Duration::from_millis(report.interval_ms.into()).min(INTERVAL_MAX));
             self.inherited_interval = self.inherited_interval.max(Duration::from_millis(report.interval_ms.into()));
         }
@@ -198,7 +198,8 @@ impl TrafficTable {
     }
 }
 
-/// The rate to which the largest tokens are limited, so that the others keep [`INTERVAL`] and all fit.
+/// The limit of reports per second for the tokens with the most sidecars, such that the others keep [`INTERVAL`] and
+/// the total stays within `REPORT_RATE_MAX`. `None` if no limit is needed.
 fn token_rate(mut sidecar_counts: Vec<usize>) -> Option<f64> {
     sidecar_counts.sort_unstable();
     let mut remaining = REPORT_RATE_MAX;

@@ -41,8 +41,8 @@ impl Recency {
         if self.is_unknown { None } else { self.failure.or(self.client_error) }
     }
 
-    /// Two further reports of the failing sidecar must have been due, since the successes may be those of another one.
-    /// Sidecars vary their interval by a tenth.
+    /// Whether calls have succeeded two report intervals after the last failure, plus a tenth for jitter. The successes
+    /// may be another sidecar's, so two further reports of the failing one must have been due.
     pub(super) fn have_failures_stopped(&self) -> bool {
         let pause = Duration::from_millis(self.interval_ms.into()) * 22 / 10;
         !self.is_unknown
