@@ -43,11 +43,11 @@ pub enum Security {
     Plain,
     /// No certificate of the peer was verified.
     Encrypted,
-    /// The peer has a certificate. The servers' name is not required, since this server's own certificate lacks it too.
+    /// The peer has a certificate. It needs no `server.<datacenter>.<domain>`, since this server's lacks that name too.
     Certified,
-    /// The peer has a certificate with the servers' name.
+    /// The peer has a certificate with the name `server.<datacenter>.<domain>`.
     ServerName,
-    /// The peer has a certificate without the servers' name, which this server's has.
+    /// The peer has a certificate without the name `server.<datacenter>.<domain>`, although this server's has it.
     OtherName,
 }
 
@@ -107,7 +107,7 @@ impl PeerConnection {
         let _ = self.lineage.set(lineage);
     }
 
-    /// Applies to each request, since this server may have had no cluster at the greeting.
+    /// Fails if the peer expects another cluster. Runs per request: at the greeting, this server may have had none.
     pub fn check_cluster<H: Host>(&self, host: &H) -> Result<(), PortError> {
         match (host.cluster().map(Lineage::of), self.lineage.get()) {
             (Some(ours), Some(&theirs)) if ours != theirs => Err(PortError::OtherCluster { ours, theirs }),
@@ -156,10 +156,10 @@ impl PeerConnection {
         self.is_enrolled() || !self.has_lasting_credential(host)
     }
 
-    /// For a connection that stays open, whose streams may outlast what has admitted them.
+    /// Checks the credentials of an open connection again, since its streams may outlast them.
     pub fn check_again<H: Host>(&self, host: &H) -> Result<(), PortError> {
         self.check_revocation(host)?;
-        // Until its greeting, it is served nothing.
+        // A peer that has not greeted is served nothing, so it needs no credential yet.
         let has_greeted = self.remote().is_some() || self.hello().is_some();
         if has_greeted { self.check_credential(host) } else { Ok(()) }
     }
@@ -183,7 +183,7 @@ impl PeerConnection {
         if now.0 < self.next_contact.load(Ordering::Relaxed) {
             return;
         }
-        // The caller may have died while its request waited.
+        // A request that has waited through a pause of this process does not show that its caller is still alive.
         if host.state().pause.has_backlog(now) {
             return;
         }

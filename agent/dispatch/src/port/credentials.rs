@@ -22,7 +22,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use uuid::Uuid;
 
-/// What a peer has shown since the handshake.
+/// The credential that a peer has presented since the TLS handshake, and the roles that it has claimed.
 #[derive(Debug)]
 pub(super) struct Proof {
     challenge: OnceLock<Uuid>,
@@ -35,7 +35,7 @@ pub(super) struct Proof {
 
 #[derive(Debug)]
 enum Credential {
-    /// The proof holds for as long as the connection does, so that a rotation interrupts nothing.
+    /// The peer has proved that it has a gossip key. That lasts for the connection, so a rotation interrupts nothing.
     GossipKey,
     /// The token is verified at each use, since it may be deleted.
     Token(Secret),
@@ -68,7 +68,7 @@ impl Proof {
     }
 }
 
-/// Neither the default policy nor the anonymous token is a credential.
+/// Whether `secret` belongs to a valid ACL token. Neither the default policy nor the anonymous token counts.
 fn is_token<H: Host>(host: &H, view: &View, secret: &str) -> bool {
     !secret.is_empty()
         && identify_locally(host, view, secret).is_ok_and(|caller| matches!(caller.who, Principal::Token(_)))
@@ -88,7 +88,7 @@ impl PeerConnection {
         !may_lack_name && !self.lacks_key(host)
     }
 
-    /// Takes the header for credentials. Returns the challenge for which the peer must send them.
+    /// Verifies the credentials in a request's header. Returns a challenge if the peer must still send them.
     pub fn authenticate<H: Host>(&self, host: &H, header: &[u8]) -> Option<Uuid> {
         if !self.lacks_key(host) {
             return None;
@@ -120,7 +120,7 @@ impl PeerConnection {
         self.missing_credential(host).map_or(Ok(()), |error| Err(refusal(host, error)))
     }
 
-    /// The request's own token is a credential too.
+    /// Checks that an agent which requests a certificate has a credential. The request's own token counts as one.
     pub fn check_enrolment<H: Host>(&self, host: &H, request: &CertificateRequest) -> Result<(), PortError> {
         if self.lacks_key(host) && !is_token(host, &host.view(), &request.token) {
             return Err(refusal(host, PortError::NoCredential));
@@ -129,7 +129,7 @@ impl PeerConnection {
     }
 }
 
-/// The error for a caller that lacks a credential. A starting server makes it wait, since the log may still bring its token.
+/// The error for a caller without a credential. A starting server has it retry, since its log may yet bring the token.
 fn refusal<H: Host>(host: &H, error: PortError) -> PortError {
     let is_starting = host.cluster().is_some() && !host.view().caught_up;
     if is_starting { Unserved::NotCaughtUp.into() } else { error }
@@ -158,7 +158,7 @@ pub(super) async fn admit_server<H: Host>(
         |secret| is_token(host, &view, secret) && authorize_node_write(host, &view, secret, &hello.name).is_ok();
     let has_token = request.tokens(sender, view.store.acl()).any(|token| may_write_node(token.secret.reveal()));
     if host.facts().config.admits_servers_by_token() && !has_token && connection.security != Security::ServerName {
-        // A voter that has restarted needs none, and will hear from this leader.
+        // A voter that has restarted needs no token, and will hear from this leader.
         let is_member = cluster.is_some() && view.servers.iter().any(|server| server.id == sender.id);
         return Err(if is_member { Unserved::Busy.into() } else { PortError::NoServerToken(hello.name.clone()) });
     }
@@ -173,7 +173,7 @@ pub(super) async fn changed_keys<H: Host>(host: &H, request: KeysRequest) -> Res
     let change = async { changes.wait_for(differ).await.map(|keys| keys.clone()) };
     let Some(Ok(keys)) = with_timeout(host, KEYS_WAIT, change).await else { return Ok(None) };
 
-    // Such a server may have missed a rotation itself.
+    // A server that gossip has isolated may have missed a key rotation itself.
     if gossip::is_isolated(host) {
         return Err(Unserved::NotCaughtUp.into());
     }

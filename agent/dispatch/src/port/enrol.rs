@@ -33,7 +33,7 @@ use signed::Invitation;
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// Maximum number of characters that a report quotes of a name from a stranger.
+/// Maximum number of characters that a condition quotes of a name from an unauthenticated agent.
 const QUOTE_MAX: usize = 64;
 
 /// Why an agent gets no certificate or settings.
@@ -76,7 +76,7 @@ pub enum EnrolmentError {
     NotMember,
 }
 
-/// What an introduction yields.
+/// The credentials that an agent gets for its introduction token.
 struct Credentials {
     tokens: MachineTokens<Secret>,
     /// The node name, if the servers choose it.
@@ -119,7 +119,7 @@ pub fn issuer<H: Host>(
 
     let signer = if view.caught_up { view.store.signer() } else { None };
     let authority = signer.ok_or(Unserved::NotCaughtUp)?;
-    // Its root may have been replaced by a restore, and the agent's token deleted.
+    // An outdated server must not sign: a restore may have replaced its root, and the agent's token may be deleted.
     if view.is_outdated(host.now()) {
         return Err(Unserved::NoLeader.into());
     }
@@ -137,7 +137,7 @@ pub fn issuer<H: Host>(
         return Err(EnrolmentError::NoCredential(request.node.clone()));
     }
 
-    // Operators rotate the tokens that they made, which must not cut agents off.
+    // Bind the certificate only to a token from enrolment. Rotating an operator's token must not cut agents off.
     let token =
         token.filter(|token| tokens::is_from_enrolment(&view.store, token)).map(|token| TokenBinding::new(token));
     Ok((Arc::clone(authority), AgentIdentity { node: request.node.to_string(), token }))
@@ -208,7 +208,7 @@ pub async fn settings_for<H: Host>(
     Ok(settings.to_string())
 }
 
-/// A machine that is refused opens no port, so only the servers can report it.
+/// Reports a refused enrolment as a condition of this server. The refused machine opens no port to report it on.
 fn report_refusal<H: Host>(host: &H, request: &SettingsRequest, machine: Uuid, error: &EnrolmentError) {
     if matches!(error, EnrolmentError::Unserved(_) | EnrolmentError::NoToken) {
         return;
@@ -216,7 +216,7 @@ fn report_refusal<H: Host>(host: &H, request: &SettingsRequest, machine: Uuid, e
     let mut subject = format!("{:?}", format!("{:.QUOTE_MAX$}", &*request.node));
     if let Some(InvitationKind::Group(group)) = InvitationKind::of(&request.token) {
         let name = Invitee::Group(group.to_owned()).name_of(&digest(&machine.to_string()));
-        // It goes on with the tokens of another invitation.
+        // Do not report a machine that is enrolled already: it continues with the tokens of another invitation.
         if host.view().store.enrolments().machine(&name).is_some_and(|machine| machine.accessors().is_some()) {
             return;
         }

@@ -77,11 +77,11 @@ pub enum Endpoint {
     Refresh,
     Hello,
     Unary(Unary),
-    /// Several of [`Unary::BatchedCall`].
+    /// A batch of [`Unary::BatchedCall`] requests.
     Calls,
     /// The subscription of a client cache.
     Subscribe,
-    /// A backup.
+    /// Saves a backup.
     Save,
     /// A stream of consensus messages.
     Letters,
@@ -90,12 +90,12 @@ pub enum Endpoint {
     Bootstrap,
     /// The greeting of another datacenter.
     RemoteHello,
-    /// A backup of another datacenter.
+    /// Saves a backup of another datacenter, through this server.
     RelaySave,
     Replica,
-    /// A backup that stays on this server.
+    /// Saves a backup on this server, before a restore.
     SaveBeforeRestore,
-    /// A backup that this server is to restore.
+    /// Uploads a backup for this server to restore.
     Restore,
 }
 
@@ -107,7 +107,7 @@ pub enum Unary {
     BatchedCall,
     Submit,
     Identify,
-    /// With `current`, from a state that a quorum has confirmed.
+    /// Reads the rows of a scope. With `current`, they come from a state that a quorum has confirmed.
     Part {
         current: bool,
     },
@@ -119,20 +119,20 @@ pub enum Unary {
     Monitor,
     RelayedMonitor,
     Protected,
-    /// When some agents have last talked to this server.
+    /// Asks when the listed agents last contacted this server.
     Contacts,
     Promptness,
-    /// From another datacenter.
+    /// A request from another datacenter.
     Remote,
-    /// Rows of another datacenter.
+    /// Reads the rows of a scope in another datacenter, through this server.
     RelayPart,
-    /// The agents without gossip that the leader has not heard from.
+    /// The leader's list of the agents without gossip that it has not heard from.
     Suspects,
     /// A new server asks the leader to add it.
     Admission,
-    /// An agent without gossip waits for other gossip keys.
+    /// An agent without gossip waits for the gossip keys to change.
     Keys,
-    /// What a restore would change.
+    /// Describes the cluster that a restore would change, for a client agent that plans one.
     RestoreTarget,
 }
 
@@ -178,7 +178,7 @@ const ENDPOINTS: &[(&str, Endpoint)] = &[
     (ProtectedRequest::PATH, Endpoint::Unary(Unary::Protected)),
 ];
 
-/// The response to a greeting.
+/// The paths that this server serves, which are its response to a greeting.
 pub fn paths() -> Paths {
     Paths::new(&Vec::from_iter(ENDPOINTS.iter().map(|(path, _)| *path)))
 }
@@ -195,18 +195,18 @@ impl Unary {
         }
     }
 
-    /// `None` if the class depends on the body, or if the request costs less than a refusal.
+    /// The request's admission class; `None` if that depends on the body, or if serving costs less than refusing.
     const fn class(self) -> Option<Class> {
         match self {
             Self::Identify => Some(Class::Health),
-            // The read of a full sync.
+            // Only a full sync of anti-entropy reads confirmed rows.
             Self::Part { current: true } => Some(Class::Background),
             Self::Part { .. } | Self::View | Self::RelayPart => Some(Class::Subscription),
             _ => None,
         }
     }
 
-    /// Whether an agent's connection to its home server carries it, and it is safe to repeat on another.
+    /// Whether the request is safe to repeat on another connection if its response is too large for the shared one.
     pub fn may_move(self, body: &[u8]) -> bool {
         match self {
             // The method is the first field.
@@ -292,7 +292,7 @@ pub fn admit<H: Host>(host: &H, connection: &PeerConnection, path: &str) -> Resu
     };
 
     match endpoint {
-        // These carry their own credential.
+        // Enrolment and refresh requests carry their own credential.
         Endpoint::Certificate | Endpoint::Settings | Endpoint::Refresh => {
             return if connection.security == Security::Plain { Err(PortError::PlainText) } else { Ok(endpoint) };
         }
@@ -309,7 +309,7 @@ pub fn admit<H: Host>(host: &H, connection: &PeerConnection, path: &str) -> Resu
             }
             connection.proof.note_server_request();
         }
-        // By this an agent learns that its cluster has a successor.
+        // No check of the cluster: this request is how an agent learns that its cluster has a successor.
         Endpoint::Unary(Unary::Servers) => connection.check_revocation(host)?,
         Endpoint::Hello
         | Endpoint::RemoteHello

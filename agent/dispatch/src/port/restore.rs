@@ -25,7 +25,7 @@ use uuid::Uuid;
 /// Bytes of rows that are staged in one step: large compared to the cost of a step, small compared to the limit of a
 /// message.
 const STEP: usize = 1 << 20;
-/// As [`STEP`], for edits. The leader decodes those of a follower, and bounds the number of values in a request.
+/// As [`STEP`], for edits. Smaller, since the leader decodes a follower's edits, and limits the values in a request.
 const EDITS_STEP: usize = 256 << 10;
 /// How long the response waits for the leader to create the configured tokens again. Other tokens never return.
 const TOKENS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -33,15 +33,15 @@ const TOKENS_POLL: Duration = Duration::from_millis(20);
 /// How long the leader may take for the edits that follow a commit.
 const EDITS_TIMEOUT: Duration = Duration::from_mins(10);
 
-/// A restore that is done.
+/// The result of a completed restore.
 #[derive(Debug)]
 pub struct Restored {
     pub id: u64,
-    /// What an operator should know about it.
+    /// Warnings for the operator.
     pub warnings: Vec<String>,
 }
 
-/// What an operator should know about a whole restore of `store`, which has replaced the `former` one.
+/// The warnings for the operator after a whole restore of `store`, which has replaced the `former` one.
 fn warnings<H: Host>(host: &H, store: &Store, former: &Store, origin: &Origin) -> Vec<String> {
     let own = &host.facts().config.datacenter;
     let datacenter = origin.source.datacenter.as_ref().filter(|name| *name != own).map(|name| {
@@ -65,13 +65,13 @@ fn valid_tokens(store: &Store, unix_ms: u64) -> impl Iterator<Item = &Token> {
     tokens.filter(move |token: &&Token| token.accessor != Token::ANONYMOUS && !token.has_expired(unix_ms))
 }
 
-/// Names the tokens that return to their cluster, or the management tokens that another cluster gets.
+/// A warning about deleted tokens that a restore has brought back or, in another cluster, added management tokens.
 fn added_tokens<H: Host>(host: &H, store: &Store, former: &Store, origin: &Origin) -> Option<String> {
     let config = &host.facts().config;
     let (common, mut added): (Vec<_>, _) =
         valid_tokens(store, host.unix_ms()).partition(|token| former.acl().token(token.accessor).is_some());
 
-    // Older backups and clusters lack identities, so a common token is evidence too, unless it is the primary's.
+    // Older backups and clusters lack IDs, so a common token also shows a common origin, unless it is replicated.
     let copies_tokens = wan::primary(config, store) != config.datacenter;
     let subject = if origin.is_own || common.iter().any(|token| token.local || !copies_tokens) {
         "tokens that were deleted since the snapshot have returned"
@@ -86,9 +86,9 @@ fn added_tokens<H: Host>(host: &H, store: &Store, former: &Store, origin: &Origi
     (!added.is_empty()).then(|| format!("{subject}: {}", short_list(added.iter().map(|token| &token.accessor))))
 }
 
-/// Names the `former` tokens that have ended. Their instances stay registered only until their agents restart.
+/// A warning about the `former` tokens that a restore has removed. Their instances last only until an agent restart.
 fn removed_tokens<H: Host>(host: &H, store: &Store, former: &Store) -> Option<String> {
-    // The leader has created the configured ones again, under other accessors.
+    // Check the current view too: the leader has created the configured tokens again, under other accessors.
     let view = host.view();
     let has_ended =
         |token: &&Token| [store, &view.store].iter().all(|store| store.acl().token_by(&token.digest).is_none());
@@ -120,7 +120,7 @@ fn added_invitations(store: &Store, former: &Store, unix_ms: u64) -> Option<Stri
 #[derive(Debug, Default)]
 pub struct Origin {
     source: Source,
-    /// The node IDs of its servers, which stand for the cluster if the backup names none.
+    /// The node IDs of the backup's servers, which identify its cluster if it has no cluster ID.
     servers: Vec<Uuid>,
     /// The datacenter of a snapshot of Consul; empty if it names none.
     consul_datacenter: Option<String>,
@@ -139,7 +139,7 @@ impl Origin {
         Self { consul_datacenter, ..self }
     }
 
-    /// Finds out whether the backup is the target's own.
+    /// Sets `is_own`: whether the backup comes from the target cluster or one of its predecessors.
     pub(super) fn compared_with(self, backup: &Store, target: &RestoreTarget) -> Self {
         let is_listed = |id: &Uuid| has_cluster(&target.clusters, *id);
         // A rebuilt cluster may have the same servers, but has another CA.
@@ -152,20 +152,20 @@ impl Origin {
         Self { is_own: is_own && self.consul_datacenter.is_none(), ..self }
     }
 
-    /// Whether the target, which was founded at this time, is a place where such a backup is ordinarily restored. A rebuilt
-    /// cluster is younger than its backup.
+    /// Whether it is normal to restore this backup into the target, which was created at `founded_ms`. That includes a
+    /// rebuilt cluster, which is younger than its backup.
     pub(super) fn is_expected(&self, backup: &Store, target: &RestoreTarget, founded_ms: u64) -> bool {
         // Backups of earlier releases have only the date of their last write.
         let saved_ms = self.source.saved_ms.unwrap_or_else(|| backup.clock().saturating_add(backup.time_ms()));
         let is_filtered = self.source.filtered_cluster.is_some_and(|cluster| has_cluster(&target.clusters, cluster));
-        // A cluster stays listed as a predecessor when the restore of its backup is undone, but its CA goes.
+        // After a foreign restore is undone, its cluster stays listed as a predecessor, and only the CA shows the undo.
         let is_undone = self.source.cluster.is_some_and(|cluster| has_cluster(&target.clusters[1..], cluster))
             && has_other_ca(backup, target.trust_domain);
         (self.is_own && !is_undone) || is_filtered || self.consul_datacenter.is_some() || saved_ms <= founded_ms
     }
 
-    /// Whether a whole restore keeps today's sessions. Under another CA they are those of a foreign backup, and this restore
-    /// undoes that one.
+    /// Whether a whole restore keeps the current sessions. If the cluster has another CA than the backup, they come
+    /// from a foreign backup, whose restore this one undoes.
     pub(super) fn keeps_locks(&self, backup: &Store, today: &Store) -> bool {
         let trust_domain = today.authority().map(|root| root.trust_domain);
         self.is_own && !has_other_ca(backup, trust_domain) && today.feature_level() >= EDITS_LEVEL
@@ -221,7 +221,7 @@ pub async fn restore<H: Host>(host: &H, store: &Store, origin: &Origin, token: &
     Ok(Restored { id, warnings: warnings(host, store, &former, origin) })
 }
 
-/// Stages a backup, and commits it by the command for that number of steps.
+/// Stages a backup, and commits it with the command that `last_step` builds from the number of staged steps.
 pub(super) async fn commit<H: Host>(
     host: &H,
     id: u64,
@@ -252,8 +252,8 @@ pub(super) fn steps(edits: Vec<Edit>) -> Vec<Vec<Edit>> {
     steps
 }
 
-/// Stages and commits the edits of the state with the highest index `base`, and waits until all are applied. Returns
-/// what an operator should know.
+/// Stages and commits edits that were planned against the state with the highest index `base`, and waits until all are
+/// applied. Returns a warning for the operator, if there is one.
 pub(super) async fn commit_edits<H: Host>(
     host: &H,
     id: u64,
@@ -305,7 +305,7 @@ async fn finish<H: Host>(
 /// Sends the rows of a restore through the log, and returns the number of steps.
 pub async fn stage<H: Host>(host: &H, id: u64, store: &Store, submitter: Submitter<'_>) -> Result<u64, Reply> {
     apply(host, RestoreCommand::Begin { id }, submitter).await?;
-    // The backup may be one of a release that did not state the level.
+    // `to_backup` adds the feature level, which the backups of earlier releases lack.
     let mut tables = store.to_backup().tables().peekable();
     let mut number = 0;
     while tables.peek().is_some() {

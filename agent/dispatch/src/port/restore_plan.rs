@@ -76,7 +76,7 @@ pub struct RestoreBase {
 }
 
 impl RestoreBase {
-    /// On a server. The error is the response to the client.
+    /// Reads the base from this server's state, once a quorum confirms it. The error is the response to the client.
     pub async fn read<H: Host>(host: &H, token: &str) -> Result<Self, Reply> {
         let read = || async {
             Self::read_once(host, token).await.map_err(|error| match error {
@@ -141,7 +141,7 @@ impl RestoreBase {
         if has_keys || folder.prunes { Ok(()) } else { Err(RestoreRefusal::EmptyFolder(folder.name.clone())) }
     }
 
-    /// What stays different from a backup of which only the data is restored.
+    /// Warnings about what still differs from the backup after a restore of only its data.
     fn kept_state(&self, backup: &Store, plan: &RestoreEdits) -> Vec<String> {
         let mut trust = backup.trust_checksums();
         trust.retain(|name, saved| self.target.trust_checksums.get(name) != Some(saved));
@@ -166,9 +166,9 @@ impl RestoreBase {
 /// How a restore enters the log.
 #[derive(Debug)]
 enum Method {
-    /// In steps of bounded size, for the base with this highest index.
+    /// As edits in steps of bounded size, planned against the base with this highest index.
     Edits(Vec<Vec<Edit>>, Index),
-    /// Below [`EDITS_LEVEL`]: the base with the edits applied.
+    /// As the base store with the edits already applied. Used below feature level [`EDITS_LEVEL`].
     Data(Store),
     Whole(Store, Origin),
 }
@@ -177,15 +177,15 @@ enum Method {
 #[derive(Debug)]
 pub struct RestorePlan {
     method: Method,
-    /// Whether it must be refused unless its base is saved.
+    /// Whether the restore must be refused unless the current data is saved first.
     pub needs_former_data: bool,
     pub summary: RestoreSummary,
-    /// What an operator should know. A preview lists its refusals here.
+    /// Warnings for the operator. A dry run lists its refusals here.
     pub warnings: Vec<String>,
 }
 
 impl RestorePlan {
-    /// The time for a plan grows with the size of both stores.
+    /// Plans a restore, or refuses it. The time for that grows with the size of both stores.
     pub fn new(
         base: &RestoreBase,
         backup: Store,
@@ -218,7 +218,7 @@ impl RestorePlan {
             (restored, Method::Whole(backup, origin))
         };
 
-        // The holders of locks notice the end of their sessions.
+        // Refuse only if the locks are kept: otherwise their holders notice the restore, since their sessions end.
         let locked = today.changed_folders_of_locks(&restored);
         if keeps_locks && !options.allows_locked_folders && !locked.is_empty() {
             let folders = locked.iter().map(|(folder, lock)| format!("{folder:?} has the lock {lock:?}"));
@@ -237,17 +237,17 @@ impl RestorePlan {
         Ok(Self { method, needs_former_data: !base.target.is_expendable && !options.allows_unsaved, summary, warnings })
     }
 
-    /// Whether it also replaces the trust and the nodes.
+    /// Whether the restore replaces everything, including the tokens, the CA and the nodes.
     pub const fn is_whole(&self) -> bool {
         matches!(self.method, Method::Whole(..))
     }
 
-    /// Whether it also replaces the writes that its base lacks. Each server then saves the state before the commit.
+    /// Whether the restore also replaces writes made after the plan. Each server then saves its state beforehand.
     pub const fn replaces_later_writes(&self) -> bool {
         !matches!(self.method, Method::Edits(..))
     }
 
-    /// The error is the response to the client.
+    /// Executes the restore with the permissions of `token`. The error is the response to the client.
     pub async fn run<H: Host>(self, host: &H, token: &str) -> Result<Restored, Reply> {
         let id = host.rng().number();
         let mut warnings = self.warnings;

@@ -29,7 +29,7 @@ pub(super) async fn submit<H: Host>(
 ) -> Submitted {
     let command = match validate(submission.command, size, connection) {
         Ok(command) => command,
-        // As an outcome, so that the agent logs the reason.
+        // Return the error as an outcome, so that the agent logs the reason.
         Err(reason) => {
             let refusal = Refusal::Denied { why: reason.to_string(), rule: String::new() };
             return Submitted::Applied(Outcome::Refused(refusal));
@@ -48,7 +48,7 @@ pub(super) async fn submit<H: Host>(
     if let Err(reason) = admission::start(host, class, node).await {
         return Submitted::Unserved(reason);
     }
-    // The agent may have sent newer writes to another server since. One that still waits repeats the command.
+    // After a pause of this process, the agent may have sent newer writes elsewhere. If it still waits, it retries.
     if host.state().pause.has_backlog(host.now()) {
         return Submitted::Unserved(Unserved::NotCaughtUp);
     }
@@ -58,7 +58,7 @@ pub(super) async fn submit<H: Host>(
     submitted
 }
 
-/// An agent without a node cannot report its own conditions. Without gossip, only the servers know of it.
+/// Reports an agent without gossip that was refused for a duplicate node ID. Without a node, it cannot report itself.
 fn report_taken_id<H: Host>(host: &H, submitted: &Submitted) {
     if let Submitted::Applied(Outcome::Refused(Refusal::IdTaken { node, holder, .. })) = submitted
         && host.view().store.node(holder).is_some_and(|holder| holder.is_without_gossip())
@@ -85,7 +85,7 @@ fn validate(command: Command, size: usize, connection: &PeerConnection) -> Resul
         | Command::Conditions { node, .. }
         | Command::Session(SessionCommand::Reboot { node, .. }) => (node, Vec::new()),
         Command::Depend { node, on } => (node, on.iter().flat_map(|row| [&*row.by, &row.service]).collect()),
-        // An agent without gossip leaves.
+        // The only permitted transaction is the leave of an agent without gossip.
         Command::Txn(Txn { fence: None, ops }) => match &ops[..] {
             [TxnOp::Remove(Deregister::Node(node), Some(_))] => (node, Vec::new()),
             _ => return Err(PortError::Command),

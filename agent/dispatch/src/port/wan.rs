@@ -30,7 +30,7 @@ pub(super) async fn serve<H: Host>(host: &H, from: &str, request: Request) -> Me
     })
 }
 
-/// Serves the request of another datacenter.
+/// Serves an HTTP request from another datacenter. With `shared`, a success gets the index of the replicated rows.
 pub(super) async fn serve_call<H: Host>(host: &H, call: Call, budget_ms: u64, shared: bool) -> Answered {
     match dispatch::serve_forwarded(host, Forwarded { call, hops: 0, budget_ms }, false).await {
         Answered::Reply(reply) if shared && reply.status == 200 => {

@@ -10,19 +10,19 @@ use lictor_catalog::Store;
 use lictor_core::unserved::Unserved;
 use lictor_gossip::Lineage;
 
-/// `is_server`: the handshake has verified a certificate with the servers' name. `Peer::Server` is not enough, since
-/// without `verify_incoming` that is anyone.
+/// Returns the current gossip keys, servers and CAs to an authorized caller. `is_server`: the handshake has verified a
+/// certificate with the servers' name. `Peer::Server` is not enough, since without `verify_incoming` that is anyone.
 pub async fn serve<H: Host>(
     host: &H,
     request: &RefreshRequest,
     is_server: bool,
     authorities: Vec<Vec<u8>>,
 ) -> Result<RefreshResponse, EnrolmentError> {
-    // Such a server may have missed a rotation itself, even if it leads.
+    // An isolated or lagging server may have missed a key rotation itself, even if it leads.
     if gossip::is_isolated(host) || !host.view().caught_up {
         return Err(Unserved::NotCaughtUp.into());
     }
-    // A stranger's request must cost no round to the other servers.
+    // Authorize locally first, so that an unauthorized request causes no round trip to the quorum.
     authorize(host, &host.view().store, request, is_server)?;
     // The keys are read first, so a machine that was revoked before a rotation never gets the new key.
     let keys = gossip::keys(host).await.ok_or(Unserved::Busy)?;
@@ -33,7 +33,7 @@ pub async fn serve<H: Host>(
     Ok(RefreshResponse { keys, servers: gossip::live_servers(host), authorities })
 }
 
-/// Returns whether the caller also gets the gossip keys.
+/// Checks that the caller is an enrolled agent or a server of this cluster. Returns whether it gets the gossip keys.
 fn authorize<H: Host>(
     host: &H,
     store: &Store,

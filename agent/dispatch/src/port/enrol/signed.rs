@@ -37,7 +37,7 @@ pub(super) struct Invitation<'a> {
 }
 
 impl<'a> Invitation<'a> {
-    /// `None` if this verified JWT is not an invitation.
+    /// Parses a verified JWT as an invitation; `None` if it is not one.
     pub(super) fn of(jwt: &'a str, authorization: &Authorization) -> Option<Self> {
         let InvitationKind::Signed { content, expires_s } = InvitationKind::of(jwt)? else { return None };
         let leeway = authorization.trust["ClockSkewLeeway"].as_u64().unwrap_or_default() / 1_000_000_000;
@@ -65,7 +65,7 @@ impl<'a> Invitation<'a> {
         let is_same_machine = receipt.digest == digest(receipt_secret(&agent, machine).reveal());
         let dns = match stored(host, self.accessor(DNS_TOKEN)) {
             Some(copy) => copy.secret.clone(),
-            // It did not exist when it would have been copied, as during the first start of the servers.
+            // The servers' DNS token did not exist yet to be copied, as at their first start, so return it instead.
             None if tokens::shared_dns(host).is_none_or(|shared| shared.create_index > agent.create_index) => {
                 host.resolver().tokens().dns
             }
@@ -74,7 +74,7 @@ impl<'a> Invitation<'a> {
         if is_same_machine { Ok(credentials(&agent, dns)) } else { Err(used()) }
     }
 
-    /// Returns the receipt, which is that of another machine if that was faster.
+    /// Creates the invitation's tokens and returns its receipt, which is another machine's if that one was faster.
     async fn create_tokens<H: Host>(
         &self,
         host: &H,

@@ -29,7 +29,7 @@ pub(super) async fn redeem<H: Host>(
     if !is_for_group && name != request.node {
         return Err(EnrolmentError::OtherNode(name));
     }
-    // All machines of an invitation share one place in the queue.
+    // All machines of an invitation count as one requester in the admission queue.
     admission::start(host, Class::Background, Some(&invitation.id().to_string())).await?;
 
     let tokens = new_tokens(host, &name, &invitation);
@@ -58,7 +58,7 @@ pub(super) async fn redeem<H: Host>(
     })
 }
 
-/// A follower looks first, so that it forwards no stranger's request.
+/// Looks up an invitation, and fails unless this server leads. A follower looks too, so as to forward no invalid one.
 fn find_at_leader<H: Host>(host: &H, secret: &str) -> Result<Arc<Invitation>, EnrolmentError> {
     let view = host.view();
     match view.store.enrolments().invitation_by(&digest(secret)) {

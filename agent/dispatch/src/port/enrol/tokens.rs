@@ -16,7 +16,7 @@ pub(super) fn agent<H: Host>(host: &H, node: &NodeName) -> Token {
     described(AGENT_TOKEN, node, Grants { nodes: vec![identity], ..Grants::default() })
 }
 
-/// Whether it is the agent token of an enrolled machine.
+/// Whether `token` is the agent token of an enrolled machine.
 pub(super) fn is_from_enrolment(store: &Store, token: &Token) -> bool {
     TokenPurpose::of(token) == Some(TokenPurpose::Agent) || store.enrolments().invitation_of(token.accessor).is_some()
 }
