@@ -37,7 +37,7 @@ pub async fn send<'a, H: Host, R, T, F: Future<Output = Result<R, RpcError>>>(
     mut judge: impl FnMut(R) -> Verdict<T>,
 ) -> Result<T, RpcError> {
     let mut round = Round::new(host, policy);
-    // The attempts at silent servers go on, since the next server may fail too.
+    // Attempts at silent servers keep running, since the next server may fail too.
     let mut attempts = Vec::new();
     let mut current: Option<Choice> = None;
 
@@ -135,7 +135,7 @@ impl<'a, H: Host> Round<'a, H> {
     }
 
     fn note_silence(&mut self) {
-        // Perhaps only the connection is broken, so the first such server is tried again at the end, on another.
+        // Perhaps only the connection is broken, so the first silent server is tried again last, on another connection.
         if self.policy.traffic == Traffic::Application && !self.has_met_silence {
             self.tried.pop();
         }
@@ -147,7 +147,7 @@ impl<'a, H: Host> Round<'a, H> {
         table(self.host).record(choice.key.server, Observation::Problem(Problem::NotServing), self.host.now());
     }
 
-    /// Returns the error if no other server should be tried.
+    /// Records a failed attempt. Returns the error if no other server should be tried.
     fn note_error(&mut self, choice: Choice, sent: Instant, error: RpcError) -> Result<(), RpcError> {
         if matches!(error, RpcError::Unserved(_)) {
             self.note_not_serving(choice);
@@ -173,7 +173,7 @@ impl<'a, H: Host> Round<'a, H> {
     }
 }
 
-/// A response outranks silence, and a temporary cause a permanent one.
+/// Ranks errors for reporting: a response outranks silence, and a temporary cause a permanent one.
 const fn significance(error: &RpcError) -> u8 {
     match error {
         RpcError::NotSent | RpcError::NotShareable => 0,

@@ -9,7 +9,7 @@ use lictor_base::backoff::Backoff;
 use lictor_base::sync::lock;
 use std::time::Duration;
 
-/// More requests than this in a second are worth a connection of their own, on which they are batched.
+/// The rate of requests per second above which they get a connection of their own, on which they are batched.
 const RATE_MAX: u32 = 16;
 const RETRY: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(10));
 const IDLE_INTERVAL: Duration = Duration::from_secs(2);
@@ -24,7 +24,7 @@ async fn open_on_demand<H: Host>(host: &H) {
     loop {
         servers.new_demand.notified().await;
         let Some(server) = lock(&servers.demand).server.take() else { continue };
-        // If the connection is open already, the response ends the problem for which requests avoid it.
+        // The probe opens the connection. If it is open already, the response clears its recorded problem.
         let link = Link::to(host, server, Traffic::Bulk, Urgency::Background);
         if Box::pin(link.registration(READ_TIMEOUT)).await.is_ok() {
             backoff = RETRY;
@@ -72,7 +72,8 @@ pub(super) fn note_use<H: Host>(host: &H, policy: &Policy<'_>, used: ConnectionK
     let is_frequent = demand.count > RATE_MAX;
     drop(demand);
 
-    // A follower that fails or is overloaded costs an application's request its result or its time, except a renewal.
+    // Connect directly for an application: a failing or overloaded follower would lose or delay its requests.
+    // Repeatable ones, such as renewals, do not need that.
     let is_wanted = is_frequent || (is_application && is_indirect && policy.operation != Operation::Repeatable);
     if is_wanted && servers.lock().contains(best) {
         lock(&servers.demand).server = Some(best);

@@ -35,7 +35,7 @@ pub(crate) fn is_isolated<H: Host>(host: &H) -> bool {
     2 * voters().filter(|voter| live().any(|member| member.id == voter.id)).count() <= voters().count()
 }
 
-/// The primary key first. `None` if the state machine has not responded.
+/// This agent's gossip keys, the primary key first. `None` if the state machine has not responded.
 pub(crate) async fn keys<H: Host>(host: &H) -> Option<Vec<Key>> {
     match host.act(AgentAction::ListOwnKeys, host.now() + TIMEOUT).await {
         Answer::OwnKeys(keys) => Some(keys),
@@ -43,7 +43,7 @@ pub(crate) async fn keys<H: Host>(host: &H) -> Option<Vec<Key>> {
     }
 }
 
-/// Takes the keys from a server if their primary key is not this agent's, and returns whether it has.
+/// Adopts a server's gossip keys if their primary key differs from this agent's. Returns whether they were adopted.
 pub(crate) async fn adopt_keys<H: Host>(host: &H, new: Vec<Key>) -> bool {
     let differs = !new.is_empty() && keys(host).await.is_none_or(|own| own.first() != new.first());
     differs && perform(host, AgentAction::AdoptKeys(new), TIMEOUT).await

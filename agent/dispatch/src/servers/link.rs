@@ -1,4 +1,4 @@
-//! Requests to one server. Each result enters the table here.
+//! Sends requests to one server, and records each result in the server table.
 
 use super::state::{Choice, Observation, Problem, Traffic, Urgency};
 use super::table;
@@ -20,7 +20,7 @@ pub struct Link<'a, H> {
 }
 
 impl<'a, H: Host> Link<'a, H> {
-    /// For a request that is meant for this server, and no other.
+    /// A link for a request that is meant for this server, and no other.
     pub(crate) fn to(host: &'a H, server: SocketAddr, traffic: Traffic, urgency: Urgency) -> Self {
         let open = host.connections();
         Self::new(host, table(host).connection(server, traffic, &open, host.now()), urgency)
@@ -31,7 +31,7 @@ impl<'a, H: Host> Link<'a, H> {
         Self::to(host, server, Traffic::Own, Urgency::Background)
     }
 
-    /// For a request on a connection that is opened for it.
+    /// A link on a new, spare connection, which a load balancer may lead to another server.
     pub(crate) const fn spare(host: &'a H, server: SocketAddr) -> Self {
         Self::new(host, Choice::spare(server), Urgency::Background)
     }
@@ -48,8 +48,8 @@ impl<'a, H: Host> Link<'a, H> {
         request.decode(self.send_encoded(request.path(), request.encode(), timeout).await?)
     }
 
-    /// The age of the server's state, and this agent's node in it. It passes no gate at the server, so it is also the
-    /// probe.
+    /// Requests the age of the server's state, and this agent's node in it. The request bypasses the server's admission
+    /// gates, so it also serves as a probe.
     pub(crate) async fn registration(&self, timeout: Duration) -> Result<Registration, RpcError> {
         let registration = self.send(&RegistrationRequest, timeout).await?;
         self.record(Observation::Confirmation(self.host.now() - registration.stamp.age));
@@ -78,12 +78,12 @@ impl<'a, H: Host> Link<'a, H> {
         }
     }
 
-    /// Returns the extension of the timeout. Fails at once during the backoff after a failed connection.
+    /// Notes a request's start, and returns the time to add to its timeout. Fails in the backoff after a failed dial.
     fn begin(&self, to: ConnectionKey, is_open: bool) -> Result<Duration, RpcError> {
         let now = self.host.now();
         let mut table = self.host.state().servers().lock();
         let is_blocking = to.kind == ConnectionKind::Blocking;
-        // After an outage, the watchers of all agents return at once.
+        // Limit these dials like background work: after an outage, the blocking queries of all agents return at once.
         let urgency = if is_blocking { Urgency::Background } else { self.urgency };
         if !is_open && !table.try_dial(to, urgency, now) {
             return Err(RpcError::NotSent);

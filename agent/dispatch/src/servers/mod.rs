@@ -51,7 +51,7 @@ use state::{ServerTable, Timing};
 use std::net::SocketAddr;
 use std::sync::MutexGuard;
 
-/// The table, with the servers that gossip lists now. Code that chooses no server locks it directly, which is cheaper.
+/// Locks the server table, and updates it from gossip. Code that chooses no server locks it directly, which is cheaper.
 pub(crate) fn table<H: Host>(host: &H) -> MutexGuard<'_, ServerTable> {
     let mut table = host.state().servers().lock();
     table.update(&host.local().members, host.facts(), || host.rng());

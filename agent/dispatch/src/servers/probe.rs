@@ -10,12 +10,12 @@ use std::time::Duration;
 /// How long a caller waits before its server is probed. The interval doubles while the server responds.
 const DELAY: Duration = Duration::from_millis(250);
 const DELAY_MAX: Duration = Duration::from_secs(2);
-/// The timeout when no better server is left. The connection's own pings have the same.
+/// The timeout of a probe when no better server is left. It equals that of the connection's own pings.
 const LAST_TIMEOUT: Duration = Duration::from_secs(3);
 /// A write needs no probe if its server was in contact with this agent and with the leader this recently.
 const CONFIRMATION_TTL: Duration = Duration::from_millis(400);
 
-/// Whether a write could be lost at this server. The handshake of a new connection shows that it responds.
+/// Whether to probe this server before a write, which could be lost there. A new connection's handshake suffices.
 pub(super) fn is_needed_for_write<H: Host>(host: &H, choice: Choice) -> bool {
     if !choice.is_open || choice.problem() == Some(Problem::NotServing) {
         return false;
@@ -32,7 +32,7 @@ pub(super) fn is_needed_for_write<H: Host>(host: &H, choice: Choice) -> bool {
     !reaches_leader || !table.has_arrival_since(choice.key, since)
 }
 
-/// Whether a server responds and, unless it `is_last` in line, is in contact with the leader.
+/// Probes whether a server responds and, unless it `is_last` to be tried, is in contact with the leader.
 pub(super) async fn is_fit_for_write<H: Host>(link: Link<'_, H>, is_last: bool) -> bool {
     let mut timeout = if is_last { LAST_TIMEOUT } else { table(link.host).silence_max() };
     if link.urgency == Urgency::Background {
@@ -48,7 +48,7 @@ pub(super) async fn is_fit_for_write<H: Host>(link: Link<'_, H>, is_last: bool) 
     }
 }
 
-/// Completes if a server stops responding, or waits for a leader that has.
+/// Completes if a server stops responding, or waits for a leader that has stopped responding.
 pub(super) async fn silence<H: Host>(host: &H, choice: Choice) {
     let server = choice.key.server;
     let sent = host.now();
@@ -90,7 +90,7 @@ fn is_receiving<H: Host>(host: &H, key: ConnectionKey, sent: Instant, since: Ins
 enum ProbeResult {
     /// The time since the server was in contact with a leader.
     Age(Duration),
-    /// Other bytes have arrived, behind which its response may wait.
+    /// The probe has timed out, but other bytes have arrived, so its response may be queued behind them.
     Queued,
     Silence,
     /// The server refuses the probe, or its release lacks it.

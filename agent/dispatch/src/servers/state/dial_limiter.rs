@@ -9,7 +9,7 @@ use std::time::Duration;
 
 #[derive(Debug)]
 pub(super) enum DialLimiter {
-    /// With gossip, failed attempts count until any server responds, which gives the quickest recovery.
+    /// With gossip: only failed dials cause a backoff, until any server responds. This gives the quickest recovery.
     Failures(DialBackoff),
     /// Without gossip, every attempt counts until there is a subscription: an overloaded server may complete handshakes
     /// and serve nothing, and the leader would then mark its agents as failed. With one backoff for all connections, the
@@ -49,7 +49,7 @@ impl DialLimiter {
         matches!(self, Self::Attempts { .. }) && !is_subscribed && !timing.dial_spread(u32::MAX).is_zero()
     }
 
-    /// An attempt has ended, with any result.
+    /// Notes that a dial to `server` has ended, with any result.
     pub(super) fn finish(&mut self, server: SocketAddr, now: Instant) {
         if let Self::Attempts { shared, other } = self {
             shared.finish(server, now);
@@ -58,7 +58,7 @@ impl DialLimiter {
     }
 
     pub(super) fn note_failure(&mut self, timing: Timing, rng: &mut Rng, now: Instant) {
-        // The attempts of callers must not postpone background work again and again.
+        // Ignore failures during the backoff, or the dials for clients would keep postponing background work.
         if let Self::Failures(backoff) = self
             && backoff.is_due(now)
         {
@@ -83,7 +83,7 @@ impl DialLimiter {
 #[derive(Debug, Default)]
 pub(super) struct DialBackoff {
     attempts: u32,
-    /// The end of the last attempt, so that slow servers get fewer. Its start while it is in progress.
+    /// When the last dial ended, or began if it is in progress. Counting from the end gives slow servers fewer dials.
     last_attempt: Instant,
     delay: Duration,
     /// The server of the attempt in progress, whose handshake other requests may share.

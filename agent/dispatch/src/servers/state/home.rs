@@ -12,7 +12,7 @@ pub(crate) struct Home {
     /// The server to which the agent is subscribed, or has last tried to subscribe.
     pub(crate) current: Option<SocketAddr>,
     pub(crate) subscription: SubscriptionState,
-    /// `None` when the subscription has ended, or its server has no leader.
+    /// The last heartbeat; `None` when the subscription has ended, or its server has no leader.
     pub(crate) heartbeat: Option<Heartbeat>,
 }
 
@@ -45,8 +45,8 @@ pub(crate) struct Heartbeat {
 }
 
 impl Home {
-    /// Follows a change of the live servers, for the agent of this `rank`. Its server changes only when that fails, or
-    /// when another appears and takes its share.
+    /// Updates `assigned` after a change of the live servers; `rank` is this agent's position among all agents. The
+    /// assignment changes only when that server fails, or when a new one appears and takes its share.
     pub(super) fn assign(&mut self, former: &[SocketAddr], sorted: &[SocketAddr], rank: usize) {
         let by_rank = rank.checked_rem(sorted.len()).map(|position| sorted[position]);
         let is_listed = self.assigned.is_some_and(|assigned| sorted.contains(&assigned));
@@ -58,7 +58,7 @@ impl Home {
         }
     }
 
-    /// Notes that servers have appeared or sent rows. The subscription finds that out only after its backoff.
+    /// Clears `Failed`, since servers have appeared or sent rows. The subscription notices only after its backoff.
     pub(crate) fn forget_failure(&mut self) {
         if self.subscription == SubscriptionState::Failed {
             self.subscription = SubscriptionState::Connecting;

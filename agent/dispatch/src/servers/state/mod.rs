@@ -39,7 +39,7 @@ pub struct Servers {
     table: Mutex<ServerTable>,
     history: Mutex<ClusterHistory>,
     pub(crate) new_heartbeat: Notify,
-    /// The configured addresses of an agent without gossip have changed.
+    /// Notified when the configured server addresses of an agent without gossip change.
     pub(crate) new_addresses: Notify,
     pub(super) demand: Mutex<Demand>,
     pub(super) new_demand: Notify,
@@ -56,7 +56,7 @@ pub(super) struct Demand {
 }
 
 impl Servers {
-    /// The table, with the members of its last update.
+    /// Locks the table without updating it from gossip.
     pub fn lock(&self) -> MutexGuard<'_, ServerTable> {
         lock(&self.table)
     }

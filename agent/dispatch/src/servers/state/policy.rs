@@ -6,9 +6,9 @@ use std::net::SocketAddr;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Prefer {
     Leader,
-    /// For a request that any server can serve.
+    /// The agent's home server. For a request that any server can serve.
     Home,
-    /// The server that should be the home server. For the subscription, which makes it that.
+    /// The server assigned to this agent. The subscription prefers it, and so makes it the home server.
     Assigned,
 }
 
@@ -57,7 +57,7 @@ pub struct Policy<'a> {
 }
 
 impl Policy<'_> {
-    /// For a small read of the agent itself, which any server can serve.
+    /// The policy for a small read of the agent itself, which any server can serve.
     pub const fn read(urgency: Urgency) -> Self {
         Self { prefer: Prefer::Home, traffic: Traffic::Own, urgency, operation: Operation::Read, among: None }
     }

@@ -15,7 +15,7 @@ const RECONNECT: Backoff = Backoff::new(Duration::from_millis(50), Duration::fro
 pub(crate) enum Problem {
     /// The server responds, but has no leader or an old state, or is overloaded.
     NotServing,
-    /// Nothing has arrived from it since a request.
+    /// Nothing has arrived from the server since a request was sent.
     Silent,
     /// No connection could be opened.
     Down,
@@ -23,16 +23,16 @@ pub(crate) enum Problem {
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ServerRecord {
-    /// With the time at which it was last observed.
+    /// The server's problem, and when it was last observed.
     pub(super) problem: Option<(Problem, Instant)>,
     shared: Activity,
     bulk: Activity,
     blocking: Activity,
     /// When the server was last known to lead, or to be in contact with a leader.
     pub(super) confirmed: Option<Instant>,
-    /// When a request last moved from the shared connection to the other one.
+    /// When a request that was too large for the shared connection last moved to the bulk connection.
     pub(super) last_move: Option<Instant>,
-    /// Separate from `problem`, since open connections may work while new ones fail.
+    /// The last failure to connect. It is separate from `problem`, since open connections may work while new ones fail.
     pub(super) dial_failure: Option<DialFailure>,
 }
 
@@ -40,9 +40,9 @@ pub(super) struct ServerRecord {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Activity {
     pub(super) last_arrival: Option<Instant>,
-    /// The first request since then. Its caller may give up before it counts as lost.
+    /// When the first request after `last_arrival` was sent. Its caller may give up before it counts as lost.
     unanswered: Option<Instant>,
-    /// The first of the responses in a row that have named no leader.
+    /// Since when all responses on this connection have named no leader.
     pub(super) leaderless_since: Option<Instant>,
 }
 
@@ -55,7 +55,7 @@ impl Activity {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct DialFailure {
     pub(super) at: Instant,
-    /// The time from then until the next attempt.
+    /// The delay from `at` until the next dial.
     pub(super) delay: Duration,
     backoff: Backoff,
 }
@@ -121,7 +121,7 @@ impl ServerRecord {
         self.dial_failure.map(|failure| failure.at).filter(|at| now.since(*at) < PROBLEM_TTL)
     }
 
-    /// Returns `false` if the failure is known already: all requests that have waited for one connection report it.
+    /// Records a failed dial. Returns `false` if it is known already: every request that waited for it reports it.
     pub(super) fn fail_dial(&mut self, now: Instant, rng: &mut Rng) -> bool {
         if self.dial_failure.is_some_and(|failure| now < failure.at + failure.delay) {
             return false;

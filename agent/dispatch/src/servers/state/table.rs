@@ -21,8 +21,8 @@ use uuid::Uuid;
 /// The longest delay that a server may set for retries.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
 
-/// How long a connection may be silent after a request, beside the round trip. It is less than an election takes, and
-/// far less than pings need to notice a machine that is gone.
+/// How long a connection may be silent after a request, in addition to the round trip. It is less than an election
+/// takes, and far less than pings need to notice a machine that is gone.
 const SILENCE_MAX: Duration = Duration::from_millis(400);
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(2);
 
@@ -45,7 +45,7 @@ pub(crate) enum Observation {
     Leader(ConnectionKind, bool),
     /// A response has arrived on this connection, or a part of one.
     Arrival(ConnectionKind),
-    /// A request or its result is too large for the shared connection, and moves to the other one.
+    /// A request or its result is too large for the shared connection, and moves to the bulk connection.
     Move,
     /// The server was in contact with a leader at this time.
     Confirmation(Instant),
@@ -58,7 +58,7 @@ pub(crate) enum Observation {
 pub(crate) struct Choice {
     pub(crate) key: ConnectionKey,
     pub(crate) is_open: bool,
-    /// With the time at which it began.
+    /// The problem of this server or connection, and when it began.
     problem: Option<(Problem, Instant)>,
 }
 
@@ -77,9 +77,9 @@ impl Choice {
 /// request, but sends nothing.
 #[derive(Debug)]
 pub struct ServerTable {
-    /// The last list of members. It is long, and rarely changes.
+    /// The gossip members at the last update. The list is long and rarely changes, so it is compared by pointer.
     members: Option<Arc<[Member]>>,
-    /// The timing is that of at least so many members.
+    /// The minimum cluster size that `Timing` assumes, since gossip may not list all agents.
     members_min: usize,
     is_server: bool,
     /// The servers that gossip lists as alive, in an order of this agent's own. Without gossip, the configured
@@ -87,20 +87,20 @@ pub struct ServerTable {
     live: Vec<SocketAddr>,
     /// Servers that respond although gossip lists them as failed.
     responding: Vec<SocketAddr>,
-    /// Without gossip: an address that was in use when the servers' name moved, until the subscription has followed.
+    /// Without gossip: the address in use that the configured name no longer resolves to, until the subscription moves.
     former: Option<SocketAddr>,
     records: BTreeMap<SocketAddr, ServerRecord>,
-    /// Only a hint: every server forwards what it cannot serve.
+    /// The presumed leader. It is only a hint: every server forwards what it cannot serve.
     leader: Option<SocketAddr>,
     has_seen_leader: bool,
     pub(crate) home: Home,
     lineage: Option<Lineage>,
     dials: DialLimiter,
-    /// Background work opens no connection to another server than the home server before then. `None` until it needs one.
+    /// The time from which background work may connect to servers other than the home server; `None` until it needs to.
     next_failover: Option<Instant>,
     /// The delay that an overloaded server has set, and when.
     retry_after: Option<(Duration, Instant)>,
-    /// The durations of the last heartbeats.
+    /// The round-trip times of the last three heartbeats.
     round_trips: [Option<Duration>; 3],
     rng: Rng,
 }
@@ -129,7 +129,7 @@ impl Default for ServerTable {
     }
 }
 
-/// Which servers there are.
+/// The list of servers.
 impl ServerTable {
     pub(crate) fn update(&mut self, members: &Arc<[Member]>, facts: &Facts, rng: impl FnOnce() -> Rng) {
         match &self.members {
@@ -151,14 +151,14 @@ impl ServerTable {
 
         let live = lictor_core::server::rpc_addresses(members, &facts.config.datacenter);
         if self.differs_from(&live) {
-            // Unlike a hash, the rank divides even a few agents evenly.
+            // Assign the home server by the rank of this agent's ID: unlike a hash, that divides few agents evenly.
             let is_before = |member: &&Member| member.is_live() && member.id < facts.node_id && !member.is_server();
             self.set_live(live, members.iter().filter(is_before).count());
         }
     }
 
-    /// Sets the addresses of an agent without gossip, and returns whether they have changed. It knows no other agents, so
-    /// its ID stands for its rank.
+    /// Sets the server addresses of an agent without gossip, and returns whether they have changed. Such an agent knows
+    /// no others, so its rank is derived from its node ID.
     pub(crate) fn set_configured(&mut self, addresses: Vec<SocketAddr>, node: Uuid) -> bool {
         let has_changed = self.differs_from(&addresses);
         if has_changed {
@@ -222,7 +222,7 @@ impl ServerTable {
         self.lineage
     }
 
-    /// Returns whether the agent had another cluster, whose servers it then forgets.
+    /// Sets the agent's cluster. Returns whether it had another one, whose servers it then forgets.
     pub(crate) fn set_lineage(&mut self, lineage: Lineage) -> bool {
         let has_changed = self.lineage.is_some_and(|former| former != lineage);
         self.lineage = Some(lineage);
@@ -246,7 +246,7 @@ impl ServerTable {
     }
 }
 
-/// What is known of them.
+/// Observations of the servers.
 impl ServerTable {
     pub(crate) fn record(&mut self, server: SocketAddr, observation: Observation, now: Instant) {
         let record = self.records.entry(server).or_default();
@@ -256,7 +256,8 @@ impl ServerTable {
                 record.dial_failure = None;
                 self.dials.finish(server, now);
                 self.dials.note_contact();
-                // In an outage the wait runs out, and all agents would try each returning server that has no leader yet.
+                // Restart the failover delay. It expires in an outage, and all agents would then try each returning
+                // server that has no leader yet.
                 if self.subscribed_server().is_none() {
                     self.next_failover = None;
                 }
@@ -303,7 +304,7 @@ impl ServerTable {
         self.dials.reset();
     }
 
-    /// A home server that sends heartbeats needs no failover, so the next wait for one begins anew.
+    /// Records a heartbeat. It shows that the home server works, so the delay before a failover restarts.
     pub(crate) fn set_heartbeat(&mut self, heartbeat: Heartbeat, now: Instant) {
         self.round_trips.rotate_right(1);
         self.round_trips[0] = Some(now.since(heartbeat.requested));
@@ -344,7 +345,7 @@ impl ServerTable {
 
     /// How long a response to a probe may take.
     pub(crate) fn silence_max(&self) -> Duration {
-        // The shortest, so that a pause of the server does not count as distance.
+        // Use the shortest round trip, so that a pause of the server does not count as network latency.
         let round_trip = self.round_trips.into_iter().flatten().min().unwrap_or_default();
         SILENCE_MAX + round_trip.min(ROUND_TRIP_MAX)
     }
@@ -398,7 +399,7 @@ impl ServerTable {
     }
 }
 
-/// Which one a request goes to.
+/// The choice of a connection for a request.
 impl ServerTable {
     /// The best connection to a server that has not been `tried`.
     pub(crate) fn choose(
@@ -415,7 +416,7 @@ impl ServerTable {
         let is_responding =
             |home| self.connection(home, policy.traffic, open, now).problem() == Some(Problem::NotServing);
         let may_leave = policy.urgency == Urgency::Caller
-            // Other agents' callers wait for a change of health.
+            // A write may report a change of health, for which the clients of other agents wait.
             || policy.operation == Operation::Write
             // The subscription leaves an unresponsive home server at once, and other background work follows it.
             || (policy.prefer == Prefer::Assigned && !home.is_some_and(is_responding));
@@ -442,7 +443,7 @@ impl ServerTable {
             let server = Some(choice.key.server);
             // Servers with the same kind of problem take turns, the one with the oldest first.
             let problem = match choice.problem {
-                // The other servers would only forward the request to it.
+                // Keep the leader first even if it is not serving: the other servers would only forward to it.
                 Some((Problem::NotServing, _)) if policy.prefer == Prefer::Leader && server == preferred => None,
                 problem => problem.map(|(problem, since)| (problem != Problem::NotServing, since)),
             };
@@ -482,7 +483,7 @@ impl ServerTable {
             _ if self.is_server => Bulk,
             Traffic::Own if works(Shared) => Shared,
             _ if works(Bulk) && !lacks_leader => Bulk,
-            // Perhaps only that connection is broken.
+            // Only the shared connection may be broken, so try a bulk connection.
             Traffic::Application if is_open(Shared) && !works(Shared) && record.down_since(now).is_none() => Bulk,
             Traffic::Application | Traffic::Own => Shared,
         };
@@ -492,7 +493,7 @@ impl ServerTable {
         Choice { key: ConnectionKey { server, kind }, is_open, problem }
     }
 
-    /// Whether background work may connect to other servers than the home server. The first call begins the wait.
+    /// Whether background work may connect to servers other than the home server. The first call starts a random delay.
     pub(crate) fn may_fail_over(&mut self, now: Instant) -> bool {
         let spread = self.timing().failover_spread();
         now >= *self.next_failover.get_or_insert_with(|| now + self.rng.span(spread))

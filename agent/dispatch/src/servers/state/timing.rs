@@ -32,18 +32,18 @@ impl Timing {
         self.members
     }
 
-    /// `each` for every peer beyond the first `free` ones.
+    /// A delay of `each` for every peer beyond the first `free` ones.
     fn beyond(self, free: usize, each: Duration) -> Duration {
         times(self.peers.saturating_sub(free), each)
     }
 
-    /// The delay of a backoff, once more for each doubling of a small cluster.
+    /// Scales a backoff's `delay`: it is added once more for each doubling of the cluster beyond `SMALL_CLUSTER`.
     pub(crate) fn stretched(self, delay: Duration) -> Duration {
         delay * stretch(self.peers)
     }
 
-    /// What is added to timeouts. Among many agents, a slow server is more likely busy than gone, and its work for those
-    /// that give up is wasted. Callers do not wait for it before they try the next server.
+    /// The time added to request timeouts. Among many agents, a slow server is more likely busy than gone, and its work
+    /// for those that give up is wasted. The extension does not delay a client's failover to the next server.
     pub fn timeout_extension(self) -> Duration {
         times(self.peers, Duration::from_micros(400))
     }
@@ -51,19 +51,20 @@ impl Timing {
     /// How long a client agent keeps a connection without requests.
     pub fn idle_timeout(self, kind: ConnectionKind) -> Duration {
         match kind {
-            // Every agent opens one to each server when it examines them.
+            // Short, since every agent opens one to each server when it requests their status.
             ConnectionKind::Shared => self.stretched(Duration::from_secs(6)),
             _ => Duration::from_secs(120),
         }
     }
 
-    /// Before the next connection, after so many without a subscription. After an outage, all agents connect again.
+    /// Maximum random delay before the next dial, after `attempts` without a subscription. It spreads the reconnections
+    /// of all agents after an outage.
     pub(crate) fn dial_spread(self, attempts: u32) -> Duration {
         self.beyond(BURST, Duration::from_millis(1)) * attempts.saturating_sub(1).min(4)
     }
 
-    /// Before a connection to another server than the home server. If all agents of a slow server turned to the others
-    /// at once, their handshakes would slow those too.
+    /// Maximum random delay before connecting to a server other than the home server. If all agents of a slow server
+    /// turned to the others at once, their handshakes would slow those too.
     pub(crate) fn failover_spread(self) -> Duration {
         self.beyond(SMALL_CLUSTER, Duration::from_millis(3))
     }
@@ -73,77 +74,77 @@ impl Timing {
         Duration::from_secs(30) + Self::new(self.members, false).failover_spread()
     }
 
-    /// What the [`Self::dial_spread`] of two attempts adds to that after an outage: the first server may still be down.
+    /// What an outage adds to `silence_limit`: two [`Self::dial_spread`]s, as the first server may still be down.
     pub(crate) fn reconnection_delay(self) -> Duration {
         Self::new(self.members, false).dial_spread(u32::MAX) * 2
     }
 
-    /// After the end of a subscription, since all subscribers of a failed server lose theirs at once.
+    /// Maximum random delay before subscribing again, since all subscribers of a failed server lose it at once.
     pub(crate) fn resubscribe_spread(self) -> Duration {
         times(self.peers, Duration::from_micros(500)).max(Duration::from_millis(250))
     }
 
-    /// Before a return to the assigned server, which then gets about 70 agents a second.
+    /// Maximum random delay before returning to the assigned server, which then gets about 70 agents a second.
     pub(crate) fn return_spread(self) -> Duration {
         times(self.peers, Duration::from_millis(5))
     }
 
-    /// Before the next watches after an update. Otherwise the first agents would delay the change for the others.
+    /// Maximum random delay before new watches after an update, so that the first agents do not delay it for others.
     pub(crate) fn watch_spread(self) -> Duration {
         self.beyond(BURST, Duration::from_micros(150))
     }
 
-    /// The interval that a server sets for its subscribers.
+    /// The heartbeat interval that a server sets for its subscribers.
     pub(crate) fn heartbeat_interval(self) -> Duration {
         times(self.members, Duration::from_millis(60)).clamp(BEAT, Duration::from_secs(4))
     }
 
-    /// Between two collections of the contacts of all agents without gossip. Twice as long would count as a pause.
+    /// How often the leader collects the contacts of all agents without gossip. Twice as long would count as a pause.
     pub(crate) fn collection_interval(self) -> Duration {
         times(self.members, Duration::from_micros(500)).clamp(Duration::from_secs(1), Duration::from_millis(2500))
     }
 
-    /// Between two polls of the registration, without heartbeats. All agents together poll at most 500 times a second.
+    /// How often an agent without heartbeats polls its registration. All together poll at most 500 times a second.
     pub(crate) fn poll_interval(self) -> Duration {
         times(self.peers, Duration::from_millis(2)).max(BEAT)
     }
 
-    /// Before a new join after the loss of the servers, which all members notice together.
+    /// Maximum random delay before joining again after the loss of the servers, which all members notice together.
     pub(crate) fn rejoin_spread(self) -> Duration {
         times(self.members, Duration::from_millis(100)).max(Duration::from_secs(1))
     }
 
-    /// Before a request for the gossip keys, which needs a handshake. After an outage, all agents send one.
+    /// Maximum random delay before requesting the gossip keys, which needs a handshake. All agents do after an outage.
     pub(crate) fn refresh_spread(self) -> Duration {
         self.beyond(SMALL_CLUSTER, Duration::from_millis(20))
     }
 
-    /// Between two examinations of the servers while they have a problem.
+    /// How often an agent requests the status of the servers while they have a problem.
     pub(crate) fn examination_interval(self) -> Duration {
         times(self.members, Duration::from_millis(4)).max(BEAT)
     }
 
-    /// The same without a problem, and without heartbeats.
+    /// How often an agent without heartbeats requests the status of servers that have no problem.
     pub(crate) fn quiet_interval(self) -> Duration {
         times(self.peers, Duration::from_millis(500)).min(Duration::from_secs(60))
     }
 
-    /// The same with heartbeats. All agents together examine the servers less than once in two seconds.
+    /// How often an agent with heartbeats requests the status of healthy servers. All together do so at most every 2 s.
     pub(crate) fn routine_interval(self) -> Duration {
         times(self.members, Duration::from_secs(2)).max(Duration::from_secs(180))
     }
 
-    /// Before an examination after a server has joined.
+    /// Maximum random delay before requesting the servers' status after a server has joined.
     pub(crate) fn new_server_spread(self) -> Duration {
         self.beyond(SMALL_CLUSTER, Duration::from_millis(500))
     }
 
-    /// Before an examination after a connection has failed.
+    /// Maximum random delay before requesting the servers' status after a connection has failed.
     pub(crate) fn failed_server_spread(self) -> Duration {
         self.beyond(BURST, Duration::from_millis(500))
     }
 
-    /// Before the report or the next examination of a problem, which all agents may have found.
+    /// Maximum random delay before reporting or rechecking a problem, which all agents may have found.
     pub(crate) fn report_spread(self) -> Duration {
         self.beyond(SMALL_CLUSTER, Duration::from_millis(20)).min(Duration::from_secs(60))
     }
