@@ -9,19 +9,20 @@ use std::sync::Mutex;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Far longer than the leader takes to collect a contact.
+/// How long an agent's last contact is remembered: far longer than the leader takes to collect it.
 const RETENTION: Duration = Duration::from_secs(60);
-/// Longer than an election, and shorter than an outage, after which agents need all their time to reconnect.
+/// How long the leader's list of suspects applies: longer than an election, and shorter than an outage, after which
+/// agents need all their time to reconnect.
 const SUSPECTS_RETENTION: Duration = Duration::from_secs(10);
-/// How long a refused connection shows an overload. It spans two collections.
+/// How long a refused connection marks this server as overloaded. It spans two of the leader's collections of contacts.
 const REFUSAL_RETENTION: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(crate) struct Contacts {
-    /// Holds only nodes of the catalog, which bounds its size.
+    /// The last contact of each agent, by node ID. Only nodes of the catalog are added, which bounds the size.
     latest: Mutex<BTreeMap<Uuid, Instant>>,
     overloaded_until: Mutex<Instant>,
-    /// The leader's last list, and when it was made or has arrived.
+    /// The leader's last list of silent agents, and when it was made or received.
     suspects: Mutex<(Suspects, Instant)>,
 }
 

@@ -13,7 +13,7 @@ const JUMP_MS: u64 = 5_000;
 pub(crate) struct DateMonitor(Mutex<Option<(Instant, u64)>>);
 
 impl DateMonitor {
-    /// How long the date has advanced with the boot clock.
+    /// Records the current date, and returns for how long it has advanced without a jump.
     pub(crate) fn steady_for(&self, now: Instant, unix_ms: u64) -> Duration {
         let mut last = lock(&self.0);
         let steady = last.filter(|(_, at_zero)| now.unix_ms(*at_zero).abs_diff(unix_ms) <= JUMP_MS);

@@ -16,7 +16,7 @@ use tokio::sync::futures::Notified;
 /// The host names that the certificate of an ingress gateway must have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Hosts {
-    /// The service is no gateway, or its entry has not been read.
+    /// The service is not a gateway, or its config entry has not been read.
     Unknown,
     WithoutTls,
     Names(BTreeSet<String>),
@@ -30,7 +30,7 @@ const RENEWAL_DELAY_MAX: Duration = Duration::from_secs(300);
 const SKEW_MAX_MS: u64 = 1_800_000;
 /// How long after its last request a certificate counts as in use.
 const IN_USE: Duration = Duration::from_secs(120);
-/// The index of the roots, and when this agent learned it.
+/// The index of the CA roots, and when this agent learned it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RootsVersion {
     pub(crate) index: u64,
@@ -48,21 +48,21 @@ pub(crate) struct CachedLeaf {
     pub(crate) issued: Instant,
     pub(crate) renew_at: Instant,
     pub(crate) expires: Instant,
-    /// When it is valid, in Unix ms.
+    /// The certificate's validity period, in ms since 1970.
     pub(crate) dates: Range<u64>,
-    /// How long it is still served after the CA has changed, which spreads the renewals.
+    /// How long the certificate is still served after the CA has changed, which spreads the renewals.
     pub(crate) delay: Duration,
 }
 
 impl CachedLeaf {
-    /// Whether it is valid at this date, and not yet due for renewal. The date is checked as well as the boot clock,
-    /// which stops while a machine is paused.
+    /// Whether the certificate is valid at this date, and not yet due for renewal. The date is checked as well as the
+    /// boot clock, which stops while a machine is paused.
     fn is_fresh_at(&self, unix_ms: u64) -> bool {
         let Range { start, end } = self.dates;
         (start..end - end.saturating_sub(start) / 4).contains(&unix_ms)
     }
 
-    /// When it must be replaced. The watch may lag behind the read that preceded the signature.
+    /// When the certificate must be replaced. `watched` may be older than the roots read before it was signed.
     pub(crate) fn due(&self, watched: RootsVersion) -> Instant {
         let is_outdated = watched.index != self.roots.index && watched.seen > self.roots.seen;
         if is_outdated { self.renew_at.min(watched.seen + self.delay) } else { self.renew_at }
@@ -73,9 +73,9 @@ impl CachedLeaf {
 struct Entry {
     cached: Arc<CachedLeaf>,
     used: Instant,
-    /// After a renewal whose result did not suit this machine's date: when the next may follow.
+    /// When the next renewal may follow, and its backoff. Set if the last one's dates did not fit this machine's clock.
     retry: Option<(Instant, Backoff)>,
-    /// Why the last renewal has not helped.
+    /// Why the last renewal has not produced a valid certificate.
     problem: Option<String>,
 }
 
@@ -156,7 +156,7 @@ impl LeafCache {
             let is_better = (is_sooner || old.dates.contains(&unix_ms))
                 && !new.dates.contains(&unix_ms)
                 && now + RENEWAL_DELAY_MAX < old.expires;
-            // The old root may no longer be trusted, which is worse than a small skew.
+            // After a change of the CA the old root may be untrusted, so keep its certificate only for a large skew.
             let is_far_off = !new.dates.contains(&unix_ms.saturating_add(SKEW_MAX_MS));
             let keeps_old = is_better && (is_alike || is_far_off);
             if keeps_old && let Some((renew_at, _)) = retry {

@@ -42,7 +42,7 @@ pub struct State {
     pub(crate) contacts: contacts::Contacts,
     /// When a server last refused this agent's certificate, its address, and the reason.
     pub certificate_refusal: Mutex<Option<(Instant, SocketAddr, String)>>,
-    /// The primary key first.
+    /// This agent's gossip keys, the primary key first.
     pub gossip_keys: watch::Sender<Vec<Key>>,
     /// The latest applied index for which the hub is known to have woken all waiters.
     hub_index: AtomicU64,
@@ -50,7 +50,7 @@ pub struct State {
     pub(crate) last_handover: Mutex<Option<Instant>>,
     pub(crate) date: date::DateMonitor,
     pub(crate) pause: pause::PauseMonitor,
-    /// Whether this agent has lost the leader or its rows since it last examined the servers.
+    /// Whether this agent has lost the leader or its catalog rows since it last requested the servers' status.
     pub(crate) is_examination_due: AtomicBool,
     /// Whether the configuration was reloaded since the registrations' tokens were last examined.
     pub(crate) has_reloaded: AtomicBool,
@@ -58,7 +58,7 @@ pub struct State {
     pub(crate) is_reboot_pending: watch::Sender<bool>,
     denied_services: Mutex<DeniedServices>,
     withdrawn_services: Mutex<WithdrawnServices>,
-    /// Spares DNS queries that lock.
+    /// Whether `withdrawn_services` has entries. It lets DNS queries skip that lock.
     has_withdrawn_services: AtomicBool,
     started: OnceLock<Instant>,
     admission: Admission,
@@ -71,7 +71,7 @@ pub struct State {
 }
 
 impl State {
-    /// Without `issuers`, logins work only by keys that their auth method lists.
+    /// Creates an agent's state. Without `issuers`, logins are verified only with keys that their auth method lists.
     pub fn new(config: &Resolved, thresholds: Thresholds, issuers: Option<Issuers>) -> Self {
         let federation = Federation::default();
         federation.configure(&config.wan);
@@ -123,18 +123,18 @@ impl State {
         self.admission.retry_after(now).or_else(|| self.servers.lock().retry_after(now))
     }
 
-    /// Has the tokens of the registrations examined soon, since a reload may have changed them.
+    /// Notes a configuration reload, so that the registrations' tokens, which may have changed, are checked soon.
     pub fn note_reload(&self) {
         self.has_reloaded.store(true, Ordering::Relaxed);
     }
 
-    /// When the agent began to join. A request that precedes that task sets it.
+    /// When the agent began to join. The first call sets that time, and may come from a request before the join task.
     pub(crate) fn mark_start(&self, now: Instant) -> Instant {
         *self.started.get_or_init(|| now)
     }
 
     pub(crate) fn has_hub_passed(&self, applied: Index) -> bool {
-        // A recovery may lower the index.
+        // Compare for equality, since a recovery may lower the index.
         self.hub_index.load(Ordering::Acquire) == applied.0
     }
 
@@ -154,7 +154,7 @@ impl State {
         *lock(&self.denied_services) = denied;
     }
 
-    /// `None` if there are none.
+    /// The instances that this agent has withdrawn and the catalog may still serve; `None` if there are none.
     pub(crate) fn withdrawn_services(&self) -> Option<WithdrawnServices> {
         let has_any = self.has_withdrawn_services.load(Ordering::Acquire);
         has_any.then(|| WithdrawnServices::clone(&lock(&self.withdrawn_services)))

@@ -5,9 +5,9 @@ use lictor_base::time::Instant;
 use std::sync::Mutex;
 use std::time::Duration;
 
-/// A longer time between two ticks is a pause. An agent gives a silent connection up a little later.
+/// A gap between two ticks above this counts as a pause. An agent gives up a silent connection a little later.
 const GAP_MAX: Duration = Duration::from_secs(5);
-/// The time to read what has arrived during a pause.
+/// How long after a pause the process is assumed to be reading requests that arrived during it.
 const BACKLOG_TIME: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]

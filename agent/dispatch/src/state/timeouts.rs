@@ -15,11 +15,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A longer time between two observations is a pause, during which heartbeats may have waited in sockets.
+/// A gap between two observations above this counts as a pause, during which heartbeats may have waited in sockets.
 const GAP_MAX: Duration = Duration::from_secs(1);
 /// After how long an expiry is proposed again, if the catalog lacks it.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// How long an instance stays critical without evidence that the others of its service reach the servers.
+/// How long a critical instance stays registered without evidence that others of its service reach the servers.
 const UNCONFIRMED_FAILURE_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Maximum number of decisions of one kind in an entry of the log.
 const BATCH_MAX: usize = 256;
@@ -34,11 +34,11 @@ pub(crate) struct Timeouts {
     observed: Instant,
     /// The end of the last pause.
     resumed: Instant,
-    /// The length of all pauses. The following times are earlier than the clock's by this much.
+    /// The total duration of all pauses. The times in the fields below are behind the clock by this much.
     paused: Duration,
     /// When the last heartbeat of any instance has arrived.
     heard: Option<Instant>,
-    /// By folded check ID, as the following.
+    /// The TTL timers. They, `queue`, `failures` and `proposed` identify a check by its lowercase ID.
     ttls: BTreeMap<Arc<str>, Ttl>,
     queue: BTreeSet<(Instant, Arc<str>)>,
     failures: BTreeMap<Arc<str>, Failure>,
@@ -61,7 +61,7 @@ struct Ttl {
 struct Failure {
     check: Arc<Check>,
     since: Instant,
-    /// Since when another instance of its service has shown that the fault is not the path to the servers.
+    /// Since when a healthy instance of the same service has shown that the servers are reachable.
     confirmed: Option<Instant>,
 }
 
@@ -79,7 +79,7 @@ impl Timeouts {
         self.ttls.is_empty() && self.failures.is_empty()
     }
 
-    /// Takes the changes of the catalog, at the cost of those.
+    /// Updates the timers from the catalog, and accounts for pauses. The cost grows only with the number of changes.
     pub(crate) fn observe(&mut self, view: &View, now: Instant) {
         let term = (view.epoch, view.store.last_restore());
         if self.term != term || !view.leading {
@@ -148,7 +148,7 @@ impl Timeouts {
         self.queue.extend(deadline.map(|deadline| (deadline, Arc::clone(key))));
     }
 
-    /// For a check that is registered again: its application runs.
+    /// Restarts the timers of a check that is registered again, which shows that its application runs.
     pub(crate) fn restart(&mut self, id: &CheckId, now: Instant) {
         self.start_again(id, now - self.paused);
     }
@@ -175,12 +175,12 @@ impl Timeouts {
         needs_write
     }
 
-    /// Whether a request about this check must wait. The decision would otherwise undo it after its success.
+    /// Whether an expiry or removal of this check is being written. It would undo a request, which must therefore wait.
     pub(crate) fn is_proposed(&self, id: &CheckId) -> bool {
         self.proposed.contains(&*folded(id))
     }
 
-    /// The write of the due decisions has ended.
+    /// Notes that the write of the proposed expiries and removals has ended.
     pub(crate) fn finish_proposal(&mut self) {
         self.proposed.clear();
     }
@@ -249,8 +249,9 @@ impl Timeouts {
         decisions
     }
 
-    /// When an instance of the service was last known to be well by its own checks. Only one with heartbeats shows that
-    /// these arrive. A service that may be empty needs no instance of its own for that.
+    /// When an instance of the service last passed its own checks. With `by_heartbeat`, only instances with a TTL check
+    /// count, since only they show that heartbeats arrive. For a service with a minimum of 0, any service's instances
+    /// count.
     fn last_success(&self, store: &Store, service: &str, by_heartbeat: bool, now: Instant) -> Option<Instant> {
         let of_check = |check: &Arc<Check>| match self.ttls.get(&*folded(&check.id)) {
             _ if check.status == Status::Critical => None,
@@ -272,7 +273,8 @@ impl Timeouts {
     }
 }
 
-/// As at an agent, the default applies to an instance that has no limit of its own, and is not in maintenance.
+/// How long a check may be critical before its instance is removed. As at an agent, `default` applies to an instance
+/// that has no limit of its own, and is not in maintenance.
 fn removal_limit(store: &Store, check: &Check, default: Option<Duration>) -> Option<Duration> {
     let own = |check: &Check| Some(check.definition.as_ref()?.deregister_after).filter(|limit| !limit.is_zero());
     let takes_default = || {
