@@ -17,12 +17,12 @@ use std::time::Duration;
 
 const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(2));
 
-/// Call it before the agent serves requests. `has_rebooted`: the agent has last run in another boot of its machine.
+/// Notes whether the machine has rebooted since the agent's last run. Call it before the agent serves requests.
 pub fn prepare<H: Host>(host: &H, has_rebooted: bool) {
     host.state().is_reboot_pending.send_replace(has_rebooted);
 }
 
-/// `record_boot` stores the current boot for the next start.
+/// Ends the sessions from before a reboot, if any. Then `record_boot` stores the current boot for the next start.
 pub async fn run<H: Host>(host: &H, record_boot: impl Future<Output = ()>) {
     let mut backoff = RETRY;
     while is_pending(host) {
@@ -40,7 +40,7 @@ fn is_pending<H: Host>(host: &H) -> bool {
     *host.state().is_reboot_pending.borrow()
 }
 
-/// `None` if it must be repeated.
+/// Makes one attempt to end this node's sessions from before the reboot. `None` if it must be repeated.
 async fn end_sessions<H: Host>(host: &H) -> Option<()> {
     let FetchResult::Rows(rows) = fetch_own_rows(host, None, || {}).await? else { return None };
     let node = host.facts().node_name.clone();

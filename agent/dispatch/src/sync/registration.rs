@@ -31,7 +31,7 @@ const FAILED_MAX: usize = 7;
 
 pub async fn run<H: Host>(host: &H, dependencies: &Dependencies) {
     let state = host.state();
-    // While gossip lists the servers as failed, only a poll finds those that respond.
+    // Use only heartbeats that agree with gossip: only a poll finds the servers that it wrongly lists as failed.
     let is_alive = |server| servers::table(host).agrees_with_gossip(server);
     let mut position = Position::default();
     let mut node = None;
@@ -85,7 +85,7 @@ pub async fn run<H: Host>(host: &H, dependencies: &Dependencies) {
     }
 }
 
-/// Two agents with one node would otherwise overwrite each other at every heartbeat.
+/// Whether another agent uses this node. If both synced, they would overwrite each other at every heartbeat.
 fn has_twin<H: Host>(host: &H) -> bool {
     let active = host.state().conditions().active(host.now());
     active.iter().any(|active| active.condition.kind() == Some(ConditionKind::DuplicateAgent))
@@ -117,7 +117,8 @@ async fn poll<H: Host>(host: &H, position: &Position) -> Option<Registration> {
         return Some(registration);
     }
 
-    // Perhaps only gossip is cut off. But another cluster may have these addresses by now.
+    // Try the servers that gossip lists as failed, since only gossip may be cut off. Check their cluster, since another
+    // one may have these addresses by now.
     let probe = async |server: &SocketAddr| {
         let response = Link::background(host, *server).registration(READ_TIMEOUT).await.ok()?;
         position.is_same_cluster(&response.stamp).then_some((*server, response))

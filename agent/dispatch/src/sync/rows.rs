@@ -47,7 +47,7 @@ pub(crate) fn filtered<H: Host>(
 
 /// All rows of a node, for its own agent.
 pub(crate) fn of_own_node(view: &View, node: &str) -> Filtered<Store> {
-    // The rows of a missing node can include another one, whose name lies below it.
+    // If the node is missing, show nothing: the scope can include another node, whose name lies below it.
     let permissions = if view.store.node(node).is_some() { Permissions::default() } else { Permissions::nothing() };
     Filtered::rows(&view.store, &Scope::Node(node.to_owned()), &permissions)
 }

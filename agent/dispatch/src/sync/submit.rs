@@ -18,7 +18,7 @@ use lictor_core::unserved::Unserved;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// Longer than a server without a leader holds the write, which would otherwise count as lost.
+/// The timeout of a coordinate update: longer than a server without a leader holds it, or it would count as lost.
 const COORDINATE_TIMEOUT: Duration = SERVER_HOLD.saturating_add(Duration::from_millis(500));
 
 /// On whose behalf a command is submitted.
@@ -72,7 +72,7 @@ pub async fn submit_forwarded<H: Host>(host: &H, submission: Submission) -> Subm
     let Submission { command, hops, budget_ms, token } = submission;
     let deadline = deadline(host, budget_ms);
     let attempt = || submit_once(host, &command, Submitter::Token(&token), Urgency::Caller, hops, deadline);
-    // A sender that claims to be the origin must not make this server retry for as long as one.
+    // Count at least one hop, so that a sender cannot make this server retry for as long as an origin does.
     match with_retries(host, hops.max(1), Operation::Write, attempt).await {
         Ok(Some(outcome)) => Submitted::Applied(outcome.into_inner()),
         Ok(None) => Submitted::Unknown,
@@ -104,7 +104,7 @@ async fn submit_once<H: Host>(
         among: target.servers(),
     };
     if matches!((command, target), (Command::Coordinate(_), Target::AnyServer)) {
-        // It is frequent, and so is sent without a probe. It may be lost, but must not delay other writes for long.
+        // Coordinates are frequent, so send them without a probe. One may be lost, but must not hold up other writes.
         policy = Policy::read(urgency);
         deadline = host.now() + COORDINATE_TIMEOUT;
     }
@@ -146,8 +146,8 @@ async fn execute_here<H: Host>(
     }
 }
 
-/// The command without its unfounded misses; `None` if it had nothing else. One that will be denied stays as it is, so
-/// that the outcome does not reveal which names have existed.
+/// Removes the reported failed look-ups that would change no trouble; `None` if the command had nothing else. A command
+/// that will be denied stays as it is, so that the outcome does not reveal which names have existed.
 fn worth_writing<H: Host>(host: &H, mut command: Command, permissions: &Permissions) -> Option<Command> {
     if let Command::Depend { node, on } = &mut command
         && !on.is_empty()
