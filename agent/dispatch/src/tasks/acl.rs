@@ -34,7 +34,7 @@ pub async fn run<H: Host>(host: &H) {
     join(create_configured(host), clean_up).await;
 }
 
-/// Expired tokens and invitations are refused anyway, so their deletion can wait until the date is certain.
+/// Deletes expired tokens and invitations. They are refused anyway, so that can wait until the date is certain.
 async fn delete_expired<H: Host>(host: &H) {
     let steady_ms = u64::try_from(date::steady_for(host).as_millis()).unwrap_or(u64::MAX);
     let steady_since_ms = host.unix_ms().saturating_sub(steady_ms);
@@ -103,7 +103,7 @@ async fn create_configured<H: Host>(host: &H) {
             return None;
         }
 
-        // Once for each election and restore.
+        // Create the configured rows once after each election and each restore.
         let period = Some((view.epoch, view.store.last_restore()));
         if configured_in != period {
             if let Some(mut command) = missing_row(host.resolver(), &view.store, now_ms) {

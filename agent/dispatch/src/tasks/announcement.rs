@@ -16,7 +16,7 @@ use lictor_gossip::Member;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// A quarter of the members may announce the same conditions, within these bounds.
+/// The bounds on the number of members that announce the same conditions, which is otherwise a quarter of all.
 const ANNOUNCERS_MIN: usize = 3;
 const ANNOUNCERS_MAX: usize = 16;
 /// About the time that gossip takes to reach the members of a small cluster.
@@ -62,7 +62,7 @@ impl Announcement {
     }
 }
 
-/// Whether all agents may announce this at once because of the servers, or very many for a reason of their own.
+/// Whether this tag could flood gossip: the cluster is large, or all conditions are of a kind that all agents share.
 fn may_flood(tag: &str, members: usize) -> bool {
     let is_shared = |name| [ServerConnection, ServerRefused].iter().any(|kind| kind.name() == name);
     stretch(members) > 1 || tag.split(',').all(is_shared)
@@ -74,8 +74,8 @@ fn is_common(members: &[Member], tag: &str) -> bool {
     members.iter().filter(has_tag).count() >= (members.len() / 4).clamp(ANNOUNCERS_MIN, ANNOUNCERS_MAX)
 }
 
-/// A random delay. Of all members, one is due in the first step, and twice as many in each further one. So the first few
-/// are heard before the rest is due, and the longest delay grows only with the logarithm of their number.
+/// A random delay before an announcement. One member is expected in the first time step, and twice as many in each
+/// further one. So the first few are heard before the rest is due, and the longest delay is logarithmic in `members`.
 fn delay(members: usize, rng: &mut Rng) -> Duration {
     let step = GOSSIP_TIME * stretch(members);
     step * (1 + rng.below(members as u64)).ilog2() + rng.span(step)

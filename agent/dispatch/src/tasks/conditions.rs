@@ -47,24 +47,24 @@ const FIRST_DELAY: Duration = Duration::from_secs(1);
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Servers without a problem are examined once in this many intervals.
 const HEALTHY_INTERVALS: u32 = 5;
-/// Leadership may return to a server with a wrong date, for example by its priority.
+/// Minimum time between two handovers because of a wrong date. Leadership may return, for example by priority.
 const HANDOVER_INTERVAL: Duration = Duration::from_secs(300);
-/// How long the refusal of a certificate explains a server that does not respond.
+/// How long after refusing this agent's certificate a server's failures are attributed to that refusal.
 const REFUSAL_TTL: Duration = Duration::from_secs(30);
 /// How long a follower may take to apply a write.
 const APPLY_DELAY: Duration = Duration::from_secs(1);
 const SERVERS_MAX: usize = 7;
-/// More would not fit into a condition.
+/// Maximum number of catalog syncs that one condition lists. More would not fit into it.
 const SYNCS_MAX: usize = 32;
-/// Longer than an election in the primary datacenter.
+/// The replication lag from which a secondary counts as stalled: longer than an election in the primary datacenter.
 const REPLICATION_LAG_MAX: Duration = Duration::from_secs(15);
-/// An error that lasts is repeated within this time.
+/// Maximum age of a replication error that is reported, in ms. An error that lasts recurs within this time.
 const ERROR_AGE_MAX_MS: u64 = 15_000;
 const LOST_PEERS: &str = "the file wan-peers is damaged, so other datacenters are unknown: run `lictor join -wan`, or if there \
                           are none, remove the file and restart";
 const BLOCKED: &str = "this datacenter has policies, roles, global tokens or config entries that its primary lacks; \
                        `lictor operator replication status` lists them";
-/// Differences between clocks, in seconds. Only the step is reported, so that drift causes no writes.
+/// The thresholds of clock skew in seconds, with their texts. Only these are reported, so that drift causes no writes.
 const SKEW_STEPS: [(u64, &str); 4] = [(86_400, "a day"), (3_600, "an hour"), (60, "a minute"), (10, "10 seconds")];
 
 /// Runs the task. `machine` finds the conditions that only the runtime can see: those of files and disks.
@@ -102,7 +102,7 @@ pub async fn run<H: Host, F: Future<Output = Vec<Condition>>>(
     join3(local, examine_and_report(host, conditions), registrations::examine(host, conditions)).await;
 }
 
-/// The leader watches the schedule of backups, since a saver's own checks vanish when its agent leaves.
+/// The condition for an overdue scheduled backup. The leader reports it, since a saver's checks vanish with its agent.
 fn overdue_backup(view: &View, unix_ms: u64) -> Option<Condition> {
     if !view.leading || view.store.defers_to_consul() {
         return None;
@@ -114,7 +114,7 @@ fn overdue_backup(view: &View, unix_ms: u64) -> Option<Condition> {
     (unix_ms > schedule.overdue_unix_ms).then(|| Condition::new(ConditionKind::BackupOverdue, detail))
 }
 
-/// The leader watches the locks of catalog syncs, whose nodes have no agent.
+/// The conditions for stopped or incomplete catalog syncs. The leader reports them, since their nodes have no agent.
 fn of_syncs(view: &View) -> Vec<Condition> {
     let of_kind = |kind, is_held: bool| {
         let locks = view.store.keys_under(SYNC_PREFIX).take_while(|_| view.leading).map(|row| row.entry());
@@ -162,7 +162,7 @@ fn expiring_root(view: &View, unix_ms: u64) -> Option<Condition> {
     })
 }
 
-/// The leader reports lost datacenters and its own replication.
+/// The conditions for lost or duplicate datacenters and for replication. Only the leader reports them.
 fn of_federation<H: Host>(host: &H) -> Vec<Condition> {
     if !host.view().leading {
         return Vec::new();
@@ -244,7 +244,7 @@ async fn examine_tokens<H: Host>(host: &H) -> Option<Vec<Condition>> {
     }
 
     let secret = resolver.secret_for_dns();
-    // In an outage, outdated permissions would bring back an instance that the servers have hidden.
+    // Resolve the token anew if its permissions look outdated: in an outage they would expose a hidden instance.
     let is_suspect = std::mem::take(&mut host.state().cache().lock().may_have_lost_permission);
     if is_suspect && !config.server {
         authorize::refresh(host, &secret, Urgency::Background, READ_TIMEOUT).await;
@@ -280,7 +280,7 @@ async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
             quiet_until = host.now();
         }
 
-        // A passing problem must be looked at again before it counts as a condition.
+        // A problem may be transient, so it must be seen again before it counts as a condition.
         let mut has_lasting_problem = false;
         if let Some(heartbeat) = schedule.sufficient_heartbeat(host) {
             // An earlier heartbeat may not show the last write yet.
@@ -418,7 +418,7 @@ fn connection_failure(servers: &[SocketAddr], responses: &[Response], gossips: b
     Some(Condition { status, ..condition })
 }
 
-/// This clock is wrong if it differs from those of most servers.
+/// The `ClockSkew` condition, if this machine's clock differs from those of most servers. `ahead_ms` has the offsets.
 fn clock_skew(ahead_ms: &[i128]) -> Option<Condition> {
     let steps = SKEW_STEPS.iter().flat_map(|step| [(step, 1, "ahead of"), (step, -1, "behind")]);
     let differs = |&(&(seconds, _), sign, _): &(&(u64, _), i128, _)| {

@@ -1,5 +1,6 @@
-//! The leader collects when agents have last talked to any server: those without gossip, and those that the brake on mass
-//! failures doubts. It also passes its suspects to the other servers, one of which will be its successor.
+//! The leader collects when agents last contacted any server: agents without gossip, and those that gossip has lost in
+//! a mass failure (*doubted* agents). It also sends its list of silent agents (*suspects*) to the other servers, one of
+//! which will be its successor.
 
 use crate::host::Host;
 use crate::servers::Link;
@@ -17,12 +18,12 @@ use std::time::Duration;
 use uuid::Uuid;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The interval while the list of doubted agents changes.
+/// The interval between collections while the list of agents that gossip has lost in a mass failure changes.
 const SHORT_INTERVAL: Duration = Duration::from_millis(250);
 /// How often old contacts are removed.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// The number of incomplete collections in a row for each warning.
+/// A warning is logged once for this many incomplete collections in a row.
 const WARN_EVERY: u64 = 30;
 /// Maximum number of nodes in one request, with room for their encoding.
 const BATCH_MAX: usize = CONTACTS_MAX / (2 * size_of::<Uuid>());
@@ -39,7 +40,7 @@ async fn report_doubted<H: Host>(host: &H) {
     loop {
         let leadership = host.leadership();
         let collected_at = host.now();
-        // A follower reports too, which switches its brake on before it leads.
+        // A follower reports too, which enables its `mass_failure_brake` before it leads.
         let mut interval = if host.view().leading { INTERVAL } else { SWEEP_INTERVAL };
         let contacts = Vec::from_iter(collect(host, &doubted).await.contacts);
         match host.act(AgentAction::ReportContacts { collected_at, contacts }, host.now() + TIMEOUT).await {
@@ -72,7 +73,7 @@ async fn report_silence<H: Host>(host: &H, state: &State) {
         let timing = state.servers().lock().timing();
         if host.view().leading && count > 0 {
             let mut nodes = Vec::from_iter(host.view().store.nodes_without_gossip().cloned());
-            // Each later step looks them up by ID, which is faster in order.
+            // Sort the nodes, since each later step looks them up by ID, which is faster in order.
             nodes.sort_by_cached_key(|node| node.id);
             let ids = Vec::from_iter(nodes.iter().filter_map(|node| node.id));
 
@@ -106,7 +107,7 @@ async fn report_silence<H: Host>(host: &H, state: &State) {
 
 /// Sends the suspects to the other servers. Returns whether any of them is overloaded.
 async fn share_suspects<H: Host>(host: &H, suspects: &Suspects) -> bool {
-    // The rest get their turn once these have failed.
+    // Send only one batch. The other suspects are sent once these have been marked as failed.
     let first = &suspects[..suspects.len().min(BATCH_MAX)];
     let servers = host.view().servers.to_vec();
     let others = servers.iter().filter(|server| server.id != host.facts().node_id);
@@ -115,7 +116,7 @@ async fn share_suspects<H: Host>(host: &H, suspects: &Suspects) -> bool {
 }
 
 struct Collection {
-    /// The latest of each node.
+    /// The latest contact of each node with any server, by node ID.
     contacts: BTreeMap<Uuid, Instant>,
     /// The address of a server that follows the log, and so may have agents, but has not responded.
     missing: Option<String>,
@@ -125,7 +126,7 @@ async fn collect<H: Host>(host: &H, nodes: &[Uuid]) -> Collection {
     let start = host.now();
     let servers = host.view().servers.to_vec();
     let mut ages = host.state().contacts.ages(nodes, start);
-    // A follower's contact is its response to the log.
+    // For a follower, its last response to the leader's log replication counts as a contact.
     let log_contact = |server: &Server| server.health?.last_contact;
     let listed = servers.iter().filter(|server| nodes.contains(&server.id));
     ages.extend(listed.filter_map(|server| Some((server.id, log_contact(server)?))));
@@ -150,7 +151,7 @@ async fn collect<H: Host>(host: &H, nodes: &[Uuid]) -> Collection {
     Collection { contacts: ages.into_iter().map(|(node, age)| (node, start - age)).collect(), missing }
 }
 
-/// Returns `None` if the server does not respond.
+/// Sends a request to another server; `None` if it does not respond.
 async fn request<H: Host, R: Request>(host: &H, server: &Server, request: R) -> Option<R::Response> {
     Link::background(host, server.address.parse().ok()?).send(&request, TIMEOUT).await.ok()
 }

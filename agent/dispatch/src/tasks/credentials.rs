@@ -16,7 +16,7 @@ use std::time::Duration;
 
 const ADMISSION_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 const KEYS_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(4));
-/// Only a change of the leadership matters to a server that has a leader.
+/// How long a server with a leader waits before it checks again. A change of leadership ends the wait early.
 const IDLE: Duration = Duration::from_secs(60);
 
 /// Asks the leader to add this server whenever it knows no leader, since it may have been removed.
@@ -62,7 +62,7 @@ async fn send_admission<H: Host>(host: &H) -> Option<String> {
 
 /// Takes each change of the servers' gossip keys at once, so that a rotation can go on.
 pub async fn follow_keys<H: Host>(host: &H) {
-    // The key may come from the servers' settings, so the configuration does not tell.
+    // Check the keys in use, not the configuration: the key may have come from the servers' settings.
     if host.state().gossip_keys.borrow().is_empty() {
         return;
     }

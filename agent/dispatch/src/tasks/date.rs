@@ -9,9 +9,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// How far the dates of servers that agree may differ.
+/// Maximum difference in ms between the clocks of servers that count as agreeing.
 const TOLERANCE_MS: u64 = 60_000;
-/// How long the date of a single server must be steady.
+/// How long a single server's clock must have run without a jump before its date is trusted.
 const STEADY_MIN: Duration = Duration::from_secs(3600);
 
 /// How long this machine's date has not jumped, as far as these calls have seen.

@@ -34,17 +34,17 @@ const REPEAT: Duration = Duration::from_secs(12 * 3600);
 /// Maximum number of dependencies that are remembered. Far more than the catalog takes, so that they are not sent
 /// repeatedly.
 const TRACKED_MAX: usize = 2048;
-/// As [`REPEAT`] while the catalog may have dropped some, so that they return once there is room.
+/// Replaces [`REPEAT`] while the catalog may have dropped dependencies, so that they return once it has room.
 const REPEAT_WHEN_FULL: Duration = Duration::from_secs(30);
 /// Maximum number of dependencies in one report, and of one node in the catalog.
 const REPORT_MAX: usize = 512;
-/// Limits the writes of an agent whose clients keep looking up new names.
+/// The delay after an eviction. It limits the writes of an agent whose clients keep looking up new names.
 const EVICTION_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum length of a name, in bytes. DNS has no longer ones.
 const NAME_MAX: usize = 255;
-/// How often the leader looks after the services that have lost their last instance.
+/// How often the leader renews its records of the services that have lost their last instance.
 const LOSSES_INTERVAL: Duration = Duration::from_secs(10);
-/// Where proxies look up a service.
+/// The prefix of the path at which proxies look up a service.
 const MESH_PATH: &str = "/v1/health/connect/";
 
 /// The services that clients on this node have looked up.
@@ -61,7 +61,7 @@ struct Usage {
 }
 
 impl Usage {
-    /// Whether it must be reported to the catalog.
+    /// Whether the dependency was never reported, or was used at least `repeat` after its last report.
     fn needs_report(self, repeat: Duration) -> bool {
         self.reported.is_none_or(|reported| self.last_used.since(reported) >= repeat)
     }
@@ -79,13 +79,13 @@ impl Dependencies {
         }
     }
 
-    /// As [`Self::ask`], for a look-up that has found no healthy instance. That of another machine counts as this node's.
+    /// As [`Self::ask`], for a look-up that has found no healthy instance. A remote client is attributed to this node.
     pub fn miss(&self, local: &LocalView, client: IpAddr, service: &str, now: Instant) {
         self.record_miss(attribute(local, client, service).unwrap_or(Attribution::Node), service, DELAY, now);
     }
 
-    /// Returns a guard for the duration of a request. A blocking query for a service without instances can wait for
-    /// minutes, and its caller counts as asking meanwhile.
+    /// Returns a guard to hold during a request. A blocking query for a service without instances can wait for minutes,
+    /// and counts as a continuing failed look-up meanwhile.
     pub fn begin_read(&self, call: &Call, claimed: Option<&str>) -> impl Send + use<> {
         match ["/v1/health/service/", "/v1/catalog/service/", MESH_PATH]
             .iter()
@@ -96,8 +96,8 @@ impl Dependencies {
         }
     }
 
-    /// Records a successful read of a service over HTTP. `claimed` is the service that a sidecar reads it for,
-    /// or empty for a diagnosis.
+    /// Records a successful read of a service over HTTP. `claimed` is the calling service that a sidecar names, or
+    /// empty for a diagnostic read, which is ignored.
     pub fn record_read<H: Host>(
         &self,
         host: &H,
@@ -129,7 +129,7 @@ impl Dependencies {
         });
 
         let delay = if claimed.is_some() { DELAY } else { OBSERVER_DELAY };
-        // The agent itself reads for Envoy.
+        // A mesh read that names no caller is taken for the agent's own read on behalf of Envoy.
         let is_for_envoy = claimed.is_none() && call.path.starts_with(MESH_PATH);
         let by = match identified.filter(|name| name.len() <= NAME_MAX) {
             Some(name) => Attribution::Service(name),
@@ -223,7 +223,7 @@ fn dependency(by: Attribution<'_>, service: &str) -> Option<Dependency> {
     is_name.then(|| Dependency { by: by.encode(), service: ServiceName::from(&*folded(service)) })
 }
 
-/// What a client's address says about it; `None` for another machine.
+/// Attributes a look-up of `service` to a local caller by the client's address; `None` for another machine.
 fn attribute<'a>(local: &'a LocalView, client: IpAddr, service: &str) -> Option<Attribution<'a>> {
     let client = client.to_canonical();
     let has = |address: &str| address.parse::<IpAddr>().is_ok_and(|address| address.to_canonical() == client);
@@ -252,7 +252,7 @@ fn cached_caller<H: Host>(host: &H, given: &str) -> Option<Arc<Caller>> {
     resolver.told(&secret, host.now(), host.unix_ms()).map(|(caller, _)| caller)
 }
 
-/// The leader's work for the services that have lost their last instance.
+/// At the leader: records that services which have lost their last instance existed, and lets old misses expire.
 async fn maintain_losses<H: Host>(host: &H, dependencies: &Dependencies) {
     // The journal will forget that they existed, but their troubles must last.
     for service in host.view().store.lost_with_minimum() {
@@ -302,7 +302,7 @@ async fn report_lookups<H: Host>(host: &H, dependencies: &Dependencies) {
             continue;
         }
 
-        // Before the write, so that a `resend` during it is not lost.
+        // Mark them before the write, so that a `resend` during it is not lost.
         dependencies.mark_reported(&unreported, host.now());
         match report(host, unreported, Submitter::Token(&token())).await {
             PushResult::Applied(Outcome::Done) => backoff = RETRY,

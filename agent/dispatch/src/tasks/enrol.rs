@@ -17,7 +17,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_millis(1500));
-/// The same after a refusal, which only an operator can end. It stays below the minute for which the servers report one.
+/// The backoff after a refusal, which only an operator can end. It stays below the minute for which servers report one.
 const RETRY_REFUSED: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
 /// Number of attempts from one log line to the next.
 const LOG_EVERY: u32 = 30;
@@ -35,14 +35,14 @@ pub trait AgentCertificate: Sync {
         request: CertificateRequest,
     ) -> impl Future<Output = Result<(), Failed>> + Send;
 
-    /// Time until it expires; zero if there is none, or if it is not valid yet.
+    /// The time until the certificate expires; zero if there is none, or if it is not valid yet.
     fn validity(&self) -> Duration;
 
     /// Completes when a server has rejected a connection since the last call.
     fn rejected(&self) -> impl Future<Output = ()> + Send;
 }
 
-/// The retries of something that an agent cannot work without.
+/// The backoff and the logging for the retries of a request that an agent cannot work without.
 pub struct Retry {
     /// The start of the log line.
     subject: &'static str,
@@ -105,7 +105,7 @@ impl fmt::Display for ServerFailures {
     }
 }
 
-/// The first response of one of these servers.
+/// Sends a request to these servers in order, and returns the first success.
 pub async fn first_response<T, E: Into<RpcError>, F: Future<Output = Result<T, E>>>(
     servers: Vec<SocketAddr>,
     request: impl Fn(SocketAddr) -> F,
@@ -160,7 +160,7 @@ pub async fn renew<H: Host>(host: &H, certificate: &impl AgentCertificate, invit
     }
 }
 
-/// Returns when a server has issued a certificate.
+/// Renews the certificate, retrying until a server has issued one.
 async fn renew_now<H: Host>(host: &H, certificate: &impl AgentCertificate, invitation: &impl AgentInvitation) {
     let mut retry = Retry::new("the agent's certificate is not renewed", host.rng());
     let mut reenrolment = Reenrolment::new(host.now());

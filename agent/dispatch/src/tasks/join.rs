@@ -17,12 +17,12 @@ use tokio::sync::Notify;
 
 /// The first delay after the start. Delays are stretched in a large pool, and double up to `retry_interval`.
 pub(crate) const FIRST_DELAY: Duration = Duration::from_millis(100);
-/// A change of the servers ends a wait at once, so a short `retry_interval` needs no faster polling.
+/// Minimum interval for checking whether a join is needed. A change of the servers ends the wait at once anyway.
 const POLL_INTERVAL_MIN: Duration = Duration::from_secs(2);
-/// Gossip ends an attempt when no address responds. While a live member has this node's name, it keeps the attempt
-/// open.
+/// The timeout of a join, which is practically unlimited. Gossip ends an attempt when no address responds, but keeps it
+/// open while a live member has this node's name.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
-/// How long remembered members wait for the configured ones: a little more than a connection takes to time out.
+/// How long the configured addresses are tried before the remembered members: a little more than a dial's timeout.
 const CONFIGURED_FIRST: Duration = Duration::from_secs(6);
 /// Maximum number of remembered members.
 pub const PEERS_MAX: usize = 256;
@@ -30,7 +30,7 @@ pub const PEERS_MAX: usize = 256;
 const REMEMBERED_FEW: usize = 8;
 /// How many of a longer list are tried first, and how many if those know too few of the others.
 const REMEMBERED_SAMPLES: [usize; 2] = [3, 64];
-/// Attempts through remembered members by a server that lacks no voter.
+/// Maximum number of attempts to join through remembered members, at a server that already sees all voters.
 const REMEMBERED_ATTEMPTS: u32 = 8;
 
 /// Why an attempt to join has failed.
@@ -45,7 +45,7 @@ pub(crate) enum JoinError {
     Alone,
 }
 
-/// A gossip pool to stay in.
+/// A gossip pool (LAN or WAN) that the agent must stay joined to.
 trait Pool: Sync {
     /// The prefix of its log lines.
     const PREFIX: &str;
@@ -55,14 +55,14 @@ trait Pool: Sync {
     /// How many agents may be making the same attempts.
     fn size(&self) -> usize;
 
-    /// Whether the agent has been in it since its start.
+    /// Whether the agent has joined the pool at least once since its start.
     fn has_joined(&self) -> bool;
 
-    /// One round through all addresses, with fresh look-ups.
+    /// Tries all addresses once, resolving their names again.
     fn attempt(&mut self) -> impl Future<Output = Result<(), JoinError>> + Send;
 }
 
-/// Returns only if the agent has never joined, after `retry_max` intervals (0: never), with the last error.
+/// Keeps the agent in `pool`. Returns the last error only if it never joins within `retry_max` intervals (0: no limit).
 async fn maintain<H: Host, P: Pool>(host: &H, mut pool: P, interval: Duration, retry_max: u32) -> JoinError {
     let start = host.now();
     let interval = interval.max(FIRST_DELAY);
@@ -71,7 +71,7 @@ async fn maintain<H: Host, P: Pool>(host: &H, mut pool: P, interval: Duration, r
     let mut backoff = backoff_from(FIRST_DELAY);
     loop {
         while pool.needs_attempt() {
-            // No longer in a large pool: after a restore, the leader gives agents only a minute to find it.
+            // At most `interval` even in a large pool: after a restore, agents have only a minute to find the leader.
             let delay = backoff.stretched_delay(pool.size(), &mut host.rng()).min(interval);
             let next = host.now() + delay + host.rng().span(delay / 4);
             if let Err(problem) = pool.attempt().await {
@@ -99,7 +99,7 @@ pub(super) async fn until<H: Host>(host: &H, interval: Duration, condition: impl
     }
 }
 
-/// Returns how many other members were reached: 0 if an address is the agent's own, and no other responded.
+/// Performs a join, and returns how many other members were reached: 0 if only the agent's own address responded.
 pub(crate) async fn request<H: Host>(host: &H, join: AgentAction) -> Result<usize, JoinError> {
     match host.act(join, host.now() + ATTEMPT_TIMEOUT).await {
         Answer::Joined(result) => result.map_err(JoinError::Unreached),
@@ -137,7 +137,7 @@ pub(crate) fn gave_up(tries: u32, problem: &impl Display) -> String {
 struct Lan<'a, H, F> {
     host: &'a H,
     names: Vec<String>,
-    /// Emptied once they are no longer needed.
+    /// The addresses of the last run's members. Emptied once they are no longer needed.
     remembered: Vec<SocketAddr>,
     ready: Option<F>,
     attempts: u32,
@@ -153,7 +153,7 @@ impl<H: Host, F: FnOnce()> Lan<'_, H, F> {
         }
     }
 
-    /// A client agent needs one server, and a server all voters.
+    /// Whether gossip lacks servers that this agent needs: a client agent needs any one, and a server all voters.
     fn lacks_servers(&self) -> bool {
         let local = self.host.local();
         let view = self.host.view();
@@ -204,8 +204,8 @@ impl<H: Host, F: FnOnce()> Lan<'_, H, F> {
         }
     }
 
-    /// Few are tried at first, since they usually know the others. Returns the addresses
-    /// that were tried last.
+    /// Joins through the members of the last run, starting with a few, since those usually know the others. Returns the
+    /// addresses that were tried last.
     async fn try_remembered(&self) -> Vec<SocketAddr> {
         let mut tried = Vec::new();
         for sample in REMEMBERED_SAMPLES {
@@ -290,7 +290,7 @@ impl<H: Host, F: FnOnce() + Send + Sync> Pool for Lan<'_, H, F> {
     }
 }
 
-/// Keeps a server in the WAN pool. One that gives up serves its own datacenter.
+/// Keeps a server in the WAN pool. If `retry_max` ends the attempts, the server goes on serving its own datacenter.
 pub async fn run_wan<H: Host>(host: &H, config: &WanConfig) {
     let pool = Wan { host, names: &config.join, has_joined: false };
     let problem = maintain(host, pool, config.retry_interval, config.retry_max).await;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 /// How often the catalog is checked while nothing is written to it.
 const INTERVAL: Duration = Duration::from_secs(5);
-/// How often it is checked under sustained writes, that is after more than [`BURST_MAX`] in quick succession.
+/// How often the catalog is checked under sustained writes, that is after more than [`BURST_MAX`] in quick succession.
 const BUSY_INTERVAL: Duration = Duration::from_millis(20);
 const BURST_MAX: u32 = 64;
 const RETRY: Backoff = Backoff::new(Duration::from_millis(100), INTERVAL);
@@ -38,10 +38,10 @@ pub(super) async fn maintain<H: Host>(host: &H, mut next_write: impl FnMut(&View
     }
 }
 
-/// Follows the log without adding a wake-up to each write of a busy cluster.
+/// Waits for newly applied log entries, with a rate limit, so that a busy cluster does not wake a task for each write.
 #[derive(Default)]
 pub(super) struct Batches {
-    /// How many have followed each other within [`BUSY_INTERVAL`].
+    /// How many waits in a row have ended within [`BUSY_INTERVAL`].
     burst: u32,
 }
 

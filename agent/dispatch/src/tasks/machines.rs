@@ -14,7 +14,7 @@ const SCAN_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// Maximum number of machines in one entry of the log.
 const BATCH_MAX: usize = 256;
 
-/// Every server keeps these, so that elections do not restart the wait.
+/// The enrolled machines that are absent. Every server tracks them, so that an election does not restart the wait.
 #[derive(Default)]
 pub(super) struct Absences {
     /// When each absence was first seen, by the accessor of the machine's agent token.
@@ -45,7 +45,8 @@ impl Absences {
     }
 }
 
-/// A machine whose address was reused has no node, but may only be off. It is absent once gossip has forgotten it.
+/// The agent token accessors of the groups' machines that have no node, and that gossip has forgotten. Having no node
+/// is not enough: a machine whose address was reused may only be switched off.
 fn absent_machines(store: &Store, members: &[Member]) -> impl Iterator<Item = Uuid> {
     let failed = members.iter().filter(|member| member.status == MemberStatus::Dead);
     let failed = BTreeSet::from_iter(failed.map(|member| member.name.folded()));

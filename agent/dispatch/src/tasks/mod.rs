@@ -28,7 +28,7 @@ pub(crate) mod vault;
 
 use lictor_config::Resolved;
 
-/// The runtime and the simulator match on it, so neither can miss a new task.
+/// A background task of an agent. The runtime and the simulator match on this type, so neither can miss a new task.
 #[derive(Clone, Copy, Debug)]
 pub enum Task {
     /// Joins the cluster, and again whenever the agent has lost it.
@@ -75,7 +75,7 @@ pub enum Task {
     Protection,
     /// Lets the requests that wait in queues start, or refuses them.
     Admission,
-    /// Runs the bridge to Consul, which `lictor-migrate` has.
+    /// Runs the bridge to Consul, which is implemented in `lictor-migrate`.
     Bridge,
     /// Shows the leader which agents still talk to a server.
     Contacts,

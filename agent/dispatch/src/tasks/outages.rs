@@ -11,16 +11,16 @@ use lictor_catalog::{Index, Outcome};
 use lictor_core::effect::PushResult;
 use std::time::Duration;
 
-/// Limits the work on a busy leader.
+/// Minimum time between two examinations of the catalog, which limits the work on a busy leader.
 const BATCH_DELAY: Duration = Duration::from_millis(50);
 
-/// Never returns.
+/// Writes the outages and recoveries of services while this server leads. Never returns.
 pub(super) async fn run<H: Host>(host: &H) {
     let mut written = Vec::new();
     loop {
         let next_round = host.now() + host.now().until_tick(INTERVAL);
         let records = next_records(host, next_round).await;
-        // A node at its limit of dependencies drops these rows, so they stay due.
+        // Do not repeat the same write: a node at its limit of dependencies drops these rows, so they stay due.
         let is_new = !records.is_empty() && records != written;
         if is_new && report(host, records.clone(), Submitter::Leader).await == PushResult::Applied(Outcome::Done) {
             written = records;
@@ -33,7 +33,7 @@ pub(super) async fn run<H: Host>(host: &H) {
     }
 }
 
-/// Examines each new state until the deadline, since an instance may live for less than a second.
+/// Waits until `deadline` for outage or recovery records. Examines each state, as an instance may last under a second.
 async fn next_records<H: Host>(host: &H, deadline: Instant) -> Vec<Dependency> {
     if !host.view().leading {
         return Vec::new();

@@ -19,8 +19,9 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from
 
 /// The invitation in an agent's configuration.
 pub trait AgentInvitation: Sync {
-    /// Whether it may be presented: a group's always, another until the agent has got a certificate while configured with
-    /// it. Otherwise agents would undo revocations, and enrol in a rebuilt cluster before its restore.
+    /// Whether the invitation may be presented: a group's always, another only until the agent has got a certificate
+    /// while configured with it. Otherwise agents would undo revocations, and enrol in a rebuilt cluster before its
+    /// restore.
     fn is_usable(&self) -> bool;
 
     /// The servers that the configuration names. Gossip may know none, as after a change of its key.
@@ -41,7 +42,7 @@ impl SettingsChange {
         Self { old, new }
     }
 
-    /// A token that the operator has set takes precedence, except the one that was refused.
+    /// Switches to the new tokens. One that the operator has set stays, except the agent token, which was refused.
     fn switch_tokens<H: Host>(&self, host: &H) {
         host.resolver().set_tokens(|tokens| {
             for (kind, _) in AgentToken::ALL {
@@ -53,7 +54,7 @@ impl SettingsChange {
         host.state().cache().want(|entries| entries.switch_token(&host.resolver().secret_for_dns()));
     }
 
-    /// The agent may have missed a change of the gossip key, or have been invited to another cluster.
+    /// Adopts the new gossip key and joins the new servers. The agent may have missed a rotation, or changed clusters.
     async fn rejoin<H: Host>(&self, host: &H) {
         if let Some(Ok(key)) = self.new.gossip_key().map(|key| STANDARD.decode(key)) {
             gossip::adopt_keys(host, vec![key.into()]).await;
@@ -66,7 +67,7 @@ impl SettingsChange {
     }
 }
 
-/// The attempts during one renewal of the certificate.
+/// The state of the attempts to enrol again, during one renewal of the certificate.
 pub(super) struct Reenrolment {
     backoff: Backoff,
     next_attempt: Instant,
@@ -109,7 +110,7 @@ impl Reenrolment {
         result.is_ok()
     }
 
-    /// With its new certificate, the agent can register what the servers have refused meanwhile.
+    /// Resyncs after a successful enrolment, since the agent can now register what the servers have refused meanwhile.
     pub(super) async fn finish<H: Host>(self, host: &H) {
         if self.has_succeeded {
             host.act(AgentAction::Resync, host.now() + CALL_TIMEOUT).await;

@@ -15,9 +15,9 @@ use std::time::Duration;
 
 /// The longest time between two requests of a client agent for the CAs. If one fails, it still has them within an hour.
 const INTERVAL: Duration = Duration::from_secs(1800);
-/// Less than the minute that the leader gives agents after a restore.
+/// Maximum backoff between two attempts: less than the minute that the leader gives agents after a restore.
 const DELAY_MAX: Duration = Duration::from_secs(30);
-/// The first delay lets an agent with the right key join.
+/// The backoff between attempts. Its first delay gives an agent that has the right key time to join.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), DELAY_MAX);
 
 /// The network and the files behind a refresh.
@@ -53,7 +53,7 @@ pub async fn run<H: Host>(host: &H, client: &impl RefreshClient) {
             if result.is_ok() || !gossip::is_isolated(host) {
                 due = host.now() + (INTERVAL - host.rng().span(INTERVAL / 4));
             }
-            // The task that joins gossip reports the same servers' failures.
+            // Only at debug level: the task that joins gossip already reports the failures of these servers.
             if let Err(problem) = result {
                 tracing::debug!("the gossip keys and the servers' CAs are not refreshed: {problem}");
             }
@@ -75,7 +75,7 @@ async fn attempt<H: Host>(host: &H, client: &impl RefreshClient) -> Result<(), S
     };
     let response = first_response(candidates(host, client).await, |server| client.refresh(server, &request)).await?;
     client.trust(response.authorities);
-    // An agent that gossips with these servers takes part in their rotations, which the response may precede.
+    // An agent that gossips with these servers takes part in their key rotations, so its keys may be newer than these.
     let is_member = gossip::live_servers(host).iter().any(|server| response.servers.contains(server));
     if has_key && !is_member && gossip::adopt_keys(host, response.keys).await {
         tracing::warn!("the cluster uses another gossip key: this agent has taken the servers' keys");
@@ -84,7 +84,7 @@ async fn attempt<H: Host>(host: &H, client: &impl RefreshClient) -> Result<(), S
     Ok(())
 }
 
-/// The servers in gossip, and then all that the agent has heard of. The former may have missed the same rotation.
+/// The servers to ask: the live ones in gossip, then all others known, as the live ones may have missed a rotation too.
 async fn candidates<H: Host>(host: &H, client: &impl RefreshClient) -> Vec<SocketAddr> {
     let port = host.facts().config.ports.server;
     let mut servers = client.configured_servers().await;

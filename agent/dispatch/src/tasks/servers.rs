@@ -26,10 +26,10 @@ use std::time::Duration;
 
 /// The delays while the agent lacks a server with a leader. It must find new ones before their leader fails its node.
 const SEARCH: Backoff = Backoff::new(join::FIRST_DELAY, Duration::from_secs(4));
-/// The delays between two runs of the providers during that time. Clouds limit the rate of requests.
+/// The backoff between runs of cloud auto-join providers while the agent lacks a leader. Clouds limit the request rate.
 const DISCOVERY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(20));
 
-/// Name servers, cloud providers and programs.
+/// Resolves the entries of `retry_join`, through DNS, cloud providers or programs.
 pub trait ServerLookup: Sync {
     type Error: Error + Send + Sync + 'static;
 
@@ -37,7 +37,7 @@ pub trait ServerLookup: Sync {
     fn look_up(&self, entry: &str) -> impl Future<Output = Result<Vec<SocketAddr>, Self::Error>> + Send;
 }
 
-/// Shared, since each search reports the last one until a provider runs again.
+/// The error of a look-up. It is shared, since each search reports the last one until a provider runs again.
 type LookupError = Arc<dyn Error + Send + Sync>;
 
 #[derive(Debug, thiserror::Error)]
@@ -60,14 +60,15 @@ impl SearchError {
         let kind = match self {
             Self::NoEntries | Self::Lookup(_) => ConditionKind::NoServers,
             Self::OtherCluster { .. } => ConditionKind::JoinRefused,
-            // The examination of the servers reports it.
+            // `tasks::conditions` reports failed requests when it examines the servers.
             Self::Request(_) => return None,
         };
         Some(Condition::new(kind, self.to_string()))
     }
 }
 
-/// `ready` is called when a server has first responded. Returns why the agent must stop, if `retry_max` ends it.
+/// Keeps an agent without gossip connected to its servers. `ready` is called when a server has first responded. Returns
+/// why the agent must stop, if `retry_max` ends it.
 pub async fn run<H: Host>(host: &H, lookup: &impl ServerLookup, ready: impl FnOnce() + Send) -> String {
     let start = host.state().mark_start(host.now());
     let config = &host.facts().config.join;
@@ -102,7 +103,7 @@ pub async fn run<H: Host>(host: &H, lookup: &impl ServerLookup, ready: impl FnOn
             let interval = timing.stretched(config.retry_interval);
             let loss = join::until(host, Duration::ZERO, || !has_leader(host));
             with_timeout(host, interval - host.rng().span(interval / 4), loss).await;
-            // All agents notice the loss of the leader at once.
+            // Add jitter, since all agents notice the loss of the leader at once.
             sleep(host, host.rng().span(timing.failover_spread())).await;
             backoff = SEARCH;
             entries.restart_discovery();
@@ -141,14 +142,14 @@ async fn search<H: Host>(host: &H, lookup: &impl ServerLookup, entries: &mut Ent
     if perform(host, action, CALL_TIMEOUT).await { Ok(()) } else { Err(SearchError::Request(Unserved::Busy.into())) }
 }
 
-/// The list of the agent's own cluster or, if no address leads there, that of a cluster which replaces it.
+/// Requests the server list of the agent's own cluster or, if no address leads there, of a cluster that replaces it.
 async fn request_list<H: Host>(
     host: &H,
     addresses: &[SocketAddr],
     ours: Option<Lineage>,
     urgency: Urgency,
 ) -> Result<ServerList, SearchError> {
-    // A former address would hide that the name has moved to the cluster's successor.
+    // Do not prefer a home server that the name no longer resolves to: it would hide a move to the cluster's successor.
     let prefer = if servers::table(host).has_former() { Prefer::Assigned } else { Prefer::Home };
     let policy = Policy { prefer, among: Some(addresses), ..Policy::read(urgency) };
     let mut foreign = Vec::new();
@@ -165,8 +166,8 @@ async fn request_list<H: Host>(
     };
 
     let Some((ours, theirs)) = ours.zip(foreign.first().map(|list| list.cluster)) else { return Err(error) };
-    // A copy for staging may get the address of one failed server. A replacement has half of its servers there, or half
-    // of the addresses.
+    // A staging copy of the cluster may get the address of one failed server. So a replacement must have half of its
+    // servers at these addresses, or hold half of the addresses.
     let is_in_place = |list: &ServerList| {
         let count = foreign.iter().filter(|other| other.cluster == list.cluster).count();
         2 * count >= addresses.len().min(list.servers.len())
@@ -185,7 +186,7 @@ fn replaces<H: Host>(host: &H, list: &ServerList, ours: Lineage) -> bool {
 
 /// The configured names of the servers.
 struct Entries {
-    /// Each with the addresses of its last successful look-up.
+    /// Each configured entry, with the addresses of its last successful look-up.
     all: Vec<(String, Vec<SocketAddr>)>,
     /// Why the last failed look-up has failed.
     error: Option<LookupError>,

@@ -1,4 +1,4 @@
-//! A leader that lacks CPU time hands over to a prompt follower, since every write waits for the leader.
+//! A leader that lacks CPU time hands over to a responsive follower, since every write waits for the leader.
 
 use crate::host::{Host, sleep};
 use crate::servers::Link;
@@ -12,12 +12,12 @@ use lictor_core::view::Server;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(2);
-/// Long, because the leader itself is slow.
+/// The timeout of a request or a handover. It is long, because the starved leader itself is slow.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// The delay after an attempt, during which writes may have stopped.
+/// The delay after an attempt to hand over, since writes may stop during each attempt.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
-/// A server that is starved this soon after another has handed over is starved by the leader's work, as the next one
-/// would be. It stays for as long as that lasts.
+/// A leader that lacks CPU time this soon after another's handover does not hand over while that lasts: the cause is
+/// the leader's own work, which would starve the next one too.
 const HANDOVER_GAP: Duration = Duration::from_secs(300);
 
 pub async fn run<H: Host>(host: &H, state: &State) {
@@ -48,7 +48,7 @@ async fn hand_over_when_starved<H: Host>(host: &H, state: &State) {
     }
 }
 
-/// The prompt voter with the longest log, if it has caught up and a handover can help.
+/// The responsive voter with the longest log, if it has caught up and a handover can help.
 async fn successor<H: Host>(host: &H, starved_for: Duration) -> Option<Server> {
     let me = host.facts().node_id;
     let view = host.view();

@@ -8,9 +8,9 @@ use lictor_catalog::Command;
 use lictor_catalog::shared_node::{SharedNodeCommand, Timeout};
 use std::time::Duration;
 
-/// How often a leader without timers looks for new ones. It is no pause for them, unlike a longer time.
+/// How often a leader without timers looks for new ones. It is below the gap that the timers would take for a pause.
 const IDLE_INTERVAL: Duration = Duration::from_millis(800);
-/// A follower is woken when it begins to lead.
+/// How long a follower sleeps between checks. It is woken early when it begins to lead.
 const FOLLOWER_INTERVAL: Duration = Duration::from_secs(60);
 const REMOVAL_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -44,7 +44,7 @@ pub async fn run<H: Host>(host: &H) {
     }
 }
 
-/// A slow write is no pause.
+/// Keeps updating the timers during a write, so that they do not take a slow write for a pause of the process.
 async fn keep_observing<H: Host>(host: &H) {
     loop {
         sleep(host, Timeouts::INTERVAL).await;

@@ -16,13 +16,13 @@ use lictor_config::signing::CaSettings;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(10);
-/// For tokens with a short life.
+/// Minimum time between two steps, which is reached if Vault's token has a short life.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
-/// After repeated refusals, since each attempt may be a login.
+/// The delay after Vault has repeatedly refused a request. It is long, since each attempt may be a login.
 const REFUSAL_DELAY: Duration = Duration::from_secs(60);
 const RETRY: Backoff = Backoff::new(Duration::from_millis(250), INTERVAL);
 
-/// `first`: the settings of a new cluster.
+/// Maintains the Vault token and the intermediate CA while this server leads. `first`: a new cluster's CA settings.
 pub(crate) async fn run<H: Host>(host: &H, state: &State, first: Option<&CaSettings>) {
     let mut backoff = RETRY;
     let version = || host.view().store.ca_provider().cloned();
@@ -35,7 +35,7 @@ pub(crate) async fn run<H: Host>(host: &H, state: &State, first: Option<&CaSetti
         let is_refused = matches!(result, Err(ProviderError::Vault(VaultError::Status { status: 400 | 403, .. })));
         let delay = result.inspect(|_| backoff = RETRY).unwrap_or_else(|_| backoff.delay(&mut host.rng()));
         let until = host.now() + if is_refused && delay > INTERVAL / 4 { REFUSAL_DELAY } else { delay };
-        // New credentials may have a short life.
+        // End the wait when the provider's settings change, since new credentials may have a short life.
         while host.now() < until && host.leadership() == leadership && version() == seen {
             host.pause(
                 until.since(host.now()).min(if host.view().leading { INTERVAL_MIN } else { INTERVAL }),
@@ -46,7 +46,7 @@ pub(crate) async fn run<H: Host>(host: &H, state: &State, first: Option<&CaSetti
     }
 }
 
-/// Returns the time until the next step.
+/// Keeps the Vault session alive, and creates or renews the CA if that is due. Returns the time until the next step.
 async fn step<H: Host>(host: &H, first: Option<&CaSettings>) -> Result<Duration, ProviderError> {
     let view = host.view();
     let Some(ca) = ca::from_store(host, &view.store) else { return Ok(INTERVAL) };

@@ -5,11 +5,11 @@ use lictor_api::http::wire::rfc3339;
 use lictor_catalog::model::{AuthMethod, Condition, ConditionKind, Status};
 use lictor_core::view::View;
 
-/// How long before its expiry a token is a warning, and is critical, in ms.
+/// How long before a token's expiry the condition becomes a warning, and critical, in ms.
 const WARNING_TIME: u64 = 30 * CRITICAL_TIME;
 const CRITICAL_TIME: u64 = 86_400_000;
 
-/// The leader reports the token that expires first.
+/// The condition for the auth method whose token expires first, if that is soon. Only the leader reports it.
 pub(super) fn expiring_token(view: &View, unix_ms: u64) -> Option<Condition> {
     if !view.leading {
         return None;

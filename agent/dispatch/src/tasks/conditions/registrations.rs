@@ -21,7 +21,7 @@ use std::time::Duration;
 
 /// How often the tokens with a problem are examined; longer in large clusters. The others have the routine interval.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// A scheduler may delete the token of a task some time before it deregisters the task.
+/// How long a token's problem must last to be reported. A scheduler may delete a task's token before deregistering it.
 const REPORT_DELAY: Duration = Duration::from_secs(60);
 
 pub(super) async fn examine<H: Host>(host: &H, conditions: &Conditions) {
@@ -29,7 +29,7 @@ pub(super) async fn examine<H: Host>(host: &H, conditions: &Conditions) {
         return;
     }
     let mut next_routine = host.now() + host.rng().span(servers::timing(host).routine_interval());
-    // From when each registration with a problem is reported.
+    // For each registration with a problem, the time from which it is reported.
     let mut report_times: BTreeMap<String, Instant> = BTreeMap::new();
     let mut has_reloaded = false;
     loop {
@@ -75,7 +75,7 @@ async fn find_problems<H: Host>(
     let Answer::RegistrationTokens(mut tokens) = response else { return None };
     tokens.retain(|token| is_selected(token.subject()));
 
-    // Instances often share a token.
+    // Resolve each token only once, since instances often share one.
     let mut callers = BTreeMap::new();
     let mut problems = BTreeMap::new();
     for token in tokens {
@@ -98,7 +98,7 @@ async fn find_problems<H: Host>(
     Some(problems)
 }
 
-/// The cache of a client agent may still have a token that an operator has deleted just before a reload.
+/// Resolves a token. `bypasses_cache` is for reloads: a client agent may still cache a token deleted just before one.
 async fn look_up<H: Host>(host: &H, secret: &str, bypasses_cache: bool) -> Option<Result<Arc<Caller>, TokenError>> {
     if bypasses_cache && !host.facts().config.server {
         authorize::refresh(host, secret, Urgency::Background, READ_TIMEOUT).await

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 #[derive(Default)]
 pub(super) struct Schedule {
-    /// `None` until the servers are known.
+    /// When the status of all servers is requested next; `None` until the servers are known.
     next: Option<Instant>,
     servers: Vec<SocketAddr>,
     /// The last examination has found a problem with the servers.
@@ -21,9 +21,9 @@ pub(super) struct Schedule {
     has_other_problem: bool,
     /// The last examination has covered only the home server.
     is_partial: bool,
-    /// What the home server's clock said about this machine's then.
+    /// The clock skew that the home server's heartbeat showed at the last examination.
     skew: Option<Condition>,
-    /// `next` takes an unreachable server into account.
+    /// Whether `next` has already been moved up because a server was unreachable.
     is_recheck_scheduled: bool,
 }
 
@@ -38,7 +38,7 @@ impl Schedule {
         heartbeat(host).filter(|heartbeat| !self.has_problem && !self.is_due(host, heartbeat))
     }
 
-    /// The servers for the next examination. In an outage all agents have a problem, so the home server comes first.
+    /// The servers whose status to request next. In an outage all agents do so, and so start with their home server.
     pub(super) fn servers_to_examine<H: Host>(&mut self, host: &H) -> Vec<SocketAddr> {
         let needs_all =
             heartbeat(host).is_some_and(|heartbeat| self.has_other_problem || self.is_due(host, &heartbeat));
@@ -74,7 +74,7 @@ impl Schedule {
             self.examine_within(host, servers::timing(host).new_server_spread());
         }
         self.servers = servers;
-        // One time is chosen for each examination: the earliest of many would undo the spread.
+        // Draw only one random time for each examination: the earliest of many would defeat the jitter.
         if !self.is_recheck_scheduled && servers::table(host).has_dial_failure(host.now()) {
             self.is_recheck_scheduled = true;
             self.examine_within(host, servers::timing(host).failed_server_spread());
