@@ -17,9 +17,9 @@ use lictor_core::wan::is_federated;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// A parameter that a request gains for each datacenter that it leaves.
+/// A query parameter that is added to a request for each datacenter that it leaves, with that datacenter's name.
 pub(crate) const ORIGIN: &str = "x-lictor-origin";
-/// To a named datacenter, and from there to its primary.
+/// Maximum number of hops between datacenters: to a named datacenter, and from there to its primary.
 const CROSSINGS_MAX: usize = 2;
 /// How long the response to a write at the primary waits for its copy here, so that the client reads its own write.
 pub(crate) const COPY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -47,7 +47,7 @@ pub(crate) fn rewritten<H: Host>(host: &H, route: &Route, call: &Call) -> Option
     (call.gzip && federation.translates()).then(|| Box::new(Call { gzip: false, ..call.clone() }))
 }
 
-/// `None`: here. That includes an unknown datacenter, which the handler refuses.
+/// Where to forward a request. `None` means here, also for an unknown datacenter, which the handler refuses.
 pub(crate) fn destination<H: Host>(host: &H, request: &RequestContext<'_>) -> Option<Destination> {
     let route = request.route;
     let config = &host.facts().config;
@@ -149,7 +149,7 @@ pub(crate) async fn get<H: Host>(host: &H, datacenter: &str, path: &str, timeout
     }
 }
 
-/// `shared`: the response is to say which version of the shared rows includes the write.
+/// Forwards an HTTP request to another datacenter. With `shared`, the response names the replicated index of the write.
 async fn send_call<H: Host>(host: &H, request: &RequestContext<'_>, datacenter: &str, shared: bool) -> Reply {
     let facts = host.facts();
     if request.call.params.all(ORIGIN).count() >= CROSSINGS_MAX {

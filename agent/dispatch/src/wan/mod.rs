@@ -54,13 +54,13 @@ pub(crate) fn is_unjoined<H: Host>(host: &H) -> bool {
     (federated(host).is_none() && expects_primary(host)) || host.state().federation().has_lost_peers()
 }
 
-/// Whether the shared rows are written in the primary. A datacenter that has its own keeps them until replication
-/// starts.
+/// Whether this datacenter leaves writes of ACLs and config entries to its primary. One that has such rows of its own
+/// keeps writing them until replication starts.
 pub(crate) fn is_secondary<H: Host>(host: &H, store: &Store) -> bool {
     store.replication().is_some() || (expects_primary(host) && !store.has_shared_rows())
 }
 
-/// The secret to send to another datacenter. One that is valid only here stays here, and the request is anonymous.
+/// The secret to send to another datacenter. A token that is valid only here is withheld, so the request is anonymous.
 pub fn outgoing_token<H: Host>(host: &H, secret: &str) -> String {
     let resolver = host.resolver();
     let is_recovery = resolver.enabled() && matches!(resolver.without_catalog(secret), Ok(Some(_)));
@@ -77,7 +77,7 @@ fn discovery_token<H: Host>(host: &H, secret: &str) -> String {
     let is_replaced = find(secret).zip(find(shared.reveal())).is_some_and(|(token, original)| {
         let is_from_enrolment =
             token.local && matches!(TokenPurpose::of(token), Some(TokenPurpose::Dns | TokenPurpose::Service));
-        // An operator may have narrowed it.
+        // Do not replace a token that an operator has edited, perhaps to reduce its permissions.
         let is_unedited = token.create_index == token.modify_index || token.grants == original.grants;
         is_from_enrolment && is_unedited && !token.has_expired(host.unix_ms())
     });

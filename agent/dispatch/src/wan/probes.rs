@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Only bounds the wait: a change of the servers ends it.
+/// Maximum wait before the list of servers is read again. A change of the servers ends the wait early.
 const IDLE: Duration = Duration::from_secs(3600);
 
 pub async fn probe<H: Host>(host: &H) {

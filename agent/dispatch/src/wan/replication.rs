@@ -26,15 +26,15 @@ use std::time::Duration;
 const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(3));
 /// How often a server that does not replicate checks whether it should.
 const IDLE: Duration = Duration::from_secs(2);
-/// After an intermediate CA whose dates do not fit, or that Vault has not signed.
+/// The delay before a new intermediate CA is requested, after one with unusable dates or a failure of Vault to sign.
 const SIGNING_DELAY: Duration = Duration::from_secs(30);
-/// An intermediate CA that is valid within so many seconds is kept: a later one would be no better.
+/// An intermediate CA that becomes valid within this many seconds is kept: a later one would be no better.
 const SKEW_MAX: u64 = 3600;
 /// How long a deleted token that has come back is reported.
 const RETURNED_TIME: Duration = Duration::from_secs(24 * 3600);
 /// Size from which changes are split into several entries of the log, in bytes.
 const BATCH: usize = 1 << 20;
-/// The index of a copy between two batches. No shared row is written so early in a log, so no primary has this version.
+/// The index recorded for a copy between two batches. No primary has it, since no shared row is written so early.
 const INCOMPLETE: Index = Index(1);
 
 #[derive(Debug, thiserror::Error)]
@@ -76,7 +76,7 @@ impl From<WanError> for Error {
     }
 }
 
-/// `generate` makes the key of an intermediate CA.
+/// Replicates the primary while this server leads a secondary. `generate` makes the key of an intermediate CA.
 pub async fn run<H: Host, E: Display>(host: &H, generate: impl Fn() -> Result<IntermediateKey, E>) {
     let federation = host.state().federation();
     let mut next_signing = host.now();
@@ -84,7 +84,7 @@ pub async fn run<H: Host, E: Display>(host: &H, generate: impl Fn() -> Result<In
 
     loop {
         let leadership = host.leadership();
-        // A secondary's snapshot was restored into its primary.
+        // A datacenter that would copy itself has been restored from its secondary's snapshot, so stop replicating.
         let own = &host.facts().config.datacenter;
         if host.view().leading && host.view().store.replication().is_some_and(|copy| copy.source == *own) {
             let _ = write(host, ReplicationCommand::Stop).await;
@@ -156,8 +156,8 @@ fn version(store: &Store) -> Option<SharedVersion> {
     store.replication()?.version
 }
 
-/// Waits for the primary's next changes, and applies them. Returns why Vault has not signed, which does not stop the
-/// copy.
+/// Waits for the primary's next changes, and applies them. `Ok(Some(error))`: the rows were copied, but Vault has not
+/// signed the intermediate CA.
 async fn copy<H: Host>(
     host: &H,
     federation: &Federation,
@@ -220,7 +220,7 @@ fn tokens(rows: &[SharedChange]) -> impl Iterator<Item = &Token> {
 
 /// Whether the primary's rows share a history with the local ones. `None` if it has neither tokens nor a CA to compare.
 fn is_related(own: &Store, rows: &[SharedChange], roots: Option<&Roots>) -> Option<bool> {
-    // A trust domain may be configured, and a root imported.
+    // Compare both the trust domain and the root's ID: the one may be configured, and the other imported.
     let ids = |roots: &Roots| -> BTreeSet<_> {
         let all = roots.rotation.retired.iter().map(|retired| &retired.root).chain([&roots.active]);
         all.map(|root| (root.trust_domain, root.id.clone())).collect()
@@ -231,7 +231,8 @@ fn is_related(own: &Store, rows: &[SharedChange], roots: Option<&Roots>) -> Opti
     tokens(rows).map(is_common).max().or(by_ca)
 }
 
-/// A token that is missing here, although it is older than the last copy or this leader, was probably deleted.
+/// Records the deleted tokens that the primary has brought back. A token was probably deleted if it is missing here,
+/// although it is older than the last copy or this leader.
 fn note_returned_tokens<H: Host>(host: &H, federation: &Federation, rows: &[SharedChange]) {
     let view = host.view();
     let mut status = federation.replication();
@@ -274,7 +275,7 @@ async fn start<H: Host>(
     let count = conflicts.len();
     federation.replication().conflicts = conflicts;
     if count > 0 {
-        // Each attempt transfers all rows.
+        // Wait before the retry, since each attempt transfers all rows.
         sleep(host, IDLE).await;
         return Err(Error::Conflicts(count));
     }
@@ -287,8 +288,8 @@ async fn start<H: Host>(
     Ok(())
 }
 
-/// Writes changes in batches. Between them another leader would get all rows, but still know which cluster and restore
-/// were accepted. The first copy has no version until it is complete.
+/// Writes changes in batches. A leader that takes over between two batches requests all rows again, but still knows
+/// which cluster and restore were accepted. The first copy has no version until it is complete.
 async fn apply<H: Host>(
     host: &H,
     restore: Option<u64>,
@@ -333,7 +334,7 @@ async fn copy_roots<H: Host>(
             && (authority.not_before.saturating_sub(SKEW_MAX)..authority.not_before.midpoint(authority.not_after))
                 .contains(&(host.unix_ms() / 1000))
     };
-    // A former primary drops its credentials for Vault with its intermediate.
+    // A former primary that still has a Vault provider needs a new intermediate, whose write drops those credentials.
     let has_intermediate =
         view.store.intermediates().last().is_some_and(is_usable) && view.store.ca_provider().is_none();
     if has_intermediate && view.store.roots().as_ref() == Some(&roots) {
@@ -342,7 +343,7 @@ async fn copy_roots<H: Host>(
 
     drop(view);
     let intermediate = if has_intermediate { None } else { Some(new_intermediate(host, primary, generate()?).await?) };
-    // Each new one would push out an earlier one that is still in use.
+    // Do not store an unusable renewal: each one would evict an earlier intermediate that is still in use.
     if is_renewal && intermediate.as_ref().is_some_and(|new| !is_usable(new)) {
         return Err(Error::Date);
     }

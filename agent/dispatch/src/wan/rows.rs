@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Below the time for which resolvers wait.
+/// The timeout for fetching rows of another datacenter. It is below the time for which DNS resolvers wait.
 pub(crate) const PART_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long a prepared query waits for the start of one datacenter's response before it tries the next.
 const FAILOVER_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -58,7 +58,7 @@ pub(crate) async fn part<H: Host>(host: &H, datacenter: &str, request: PartReque
     if response == Err(WanError::Unknown) && !view.caught_up {
         return Err(Unserved::NotCaughtUp.into());
     }
-    // The caller would go on with the rows that it has cached for this token.
+    // Check the token here, or the caller would keep serving its cached rows for a token that was deleted.
     if matches!(response, Err(WanError::Unreachable { .. })) && view.caught_up && view.age(host.now()) < OUTDATED_AFTER
     {
         authorize::identify_locally(host, &view, token.reveal())
@@ -67,7 +67,7 @@ pub(crate) async fn part<H: Host>(host: &H, datacenter: &str, request: PartReque
     decode(&response?)
 }
 
-/// A state that is at most this old. One that is older than an election is confirmed first, if that is possible.
+/// A view that is at most `max_age` old, and its age. One older than an election is first confirmed, if possible.
 async fn view_within<H: Host>(host: &H, max_age: Duration) -> Result<(Arc<View>, Duration), WanError> {
     let (view, age) = recent_view(host, max_age.min(OUTDATED_AFTER)).await?;
     if age > max_age { Err(Unserved::NoLeader.into()) } else { Ok((view, age)) }
@@ -141,9 +141,10 @@ fn finds_any(store: &Store, execution: &Execution, permissions: &dyn lictor_cata
     query::execute(store, execution, permissions).is_some_and(|found| !found.instances.is_empty())
 }
 
-/// The rows of the first datacenter in which the query finds a healthy instance, and how many were tried. Without any,
-/// it is the first with a retained instance, unless this datacenter `retains` one. If there is no instance at all, the
-/// error lists the datacenters that have not responded. It is empty if one has refused the token instead.
+/// Tries the failover datacenters in order, and returns the rows of the first with a healthy instance, and how many
+/// were tried. Without any, it returns the first with a retained instance (one that is served although it fails),
+/// unless this datacenter `retains` one. If there is no instance at all, the error lists the datacenters that have not
+/// responded. It is empty if one has refused the token instead.
 async fn fail_over<H: Host>(
     host: &H,
     execution: &Execution,

@@ -22,11 +22,11 @@ use std::time::Duration;
 const INTERVAL: Duration = Duration::from_secs(4);
 const TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The response of another datacenter.
+/// The replication status that another datacenter reports.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Report {
-    /// Empty if it copies none.
+    /// The datacenter that it copies; empty if it copies none.
     source_datacenter: String,
     replicated_index: u64,
     last_success: String,
@@ -38,7 +38,7 @@ struct Report {
 }
 
 impl Report {
-    /// `current`: the primary's indexes since the last round.
+    /// Why this secondary is behind, if it is. `current` is the range of the primary's indexes since the last round.
     fn problem(&self, current: &RangeInclusive<u64>) -> Option<&str> {
         let is_current = current.contains(&self.replicated_index) && self.lag_seconds.is_none_or(|lag| lag == 0);
         let has_failed = self.last_error > self.last_success;
@@ -93,7 +93,7 @@ pub async fn run<H: Host>(host: &H, state: &State) {
     }
 }
 
-/// A rebuilt primary knows its secondaries only by their tokens.
+/// The secondaries named by the replication tokens in a restored store. A rebuilt primary knows them in no other way.
 fn restored_secondaries(store: &Store) -> impl Iterator<Item = &str> {
     let tokens = store.last_restore().into_iter().flat_map(|_| store.acl().tokens());
     tokens.filter_map(|token| match TokenPurpose::of(token) {
@@ -118,7 +118,7 @@ async fn examine<H: Host>(host: &H, mut status: WanStatus, earlier_index: u64) -
 
     let own = &host.facts().config.datacenter;
     let current = earlier_index..=host.view().store.shared_index().0;
-    // Datacenters without ACLs and without the setting are independent on purpose.
+    // Without ACLs and without `primary_datacenter`, the datacenters are independent on purpose.
     let expects_copies = status.names_primary || host.resolver().enabled();
     let mut findings = Findings::default();
 

@@ -54,7 +54,7 @@ pub(crate) async fn update<H: Host>(
         view = host.view();
     }
 
-    // The change may be the deletion of this token.
+    // Authorize again, since the awaited change may be the deletion of this token.
     authorize::authorize_backup(host, &view, token)?;
 
     let rows = view.store.shared_rows();
@@ -66,7 +66,7 @@ pub(crate) async fn update<H: Host>(
     Ok(SharedUpdate { version, is_full, changes, roots: view.store.roots(), has_acls: host.resolver().enabled() })
 }
 
-/// Signs the key of this secondary.
+/// Signs an intermediate CA for the secondary `datacenter`, which has this public key.
 pub(crate) async fn intermediate<H: Host>(
     host: &H,
     datacenter: &str,
@@ -103,7 +103,8 @@ pub(crate) async fn vault_intermediate<H: Host>(
     Ok(Intermediate { root: root.id.clone(), authority: Arc::new(signed.await.map_err(failed)?) })
 }
 
-/// The upper half of the ID of a restore from another datacenter. The ID reaches the secondaries in every format.
+/// The bits that are set in a restore's ID if its backup comes from another datacenter. The mark is part of the ID
+/// because every version of the replication messages carries that to the secondaries.
 pub(crate) const FOREIGN_ID: u64 = 0xffff_ffff << 32;
 
 /// Whether the restore with this ID has brought the data of another datacenter.

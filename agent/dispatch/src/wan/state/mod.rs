@@ -49,7 +49,7 @@ struct State {
 #[derive(Debug)]
 struct Server {
     datacenter: String,
-    /// Until then it counts as responding.
+    /// The time from which the server counts as silent, unless it sends something before.
     silent_at: Instant,
     contact: Option<Contact>,
     /// Why the last probe failed.
@@ -73,7 +73,7 @@ impl State {
         self.of(datacenter).next().is_some() || self.view.unlisted.contains(datacenter)
     }
 
-    /// The median over its servers.
+    /// The median round-trip time to the servers of a datacenter.
     fn round_trip(&self, datacenter: &str) -> Option<Duration> {
         let mut all: Vec<_> = self.of(datacenter).filter_map(|(_, server)| Some(server.contact?.round_trip)).collect();
         all.sort_unstable();
@@ -184,7 +184,7 @@ impl Federation {
         }
     }
 
-    /// A part of a response has arrived. A probe may be queued behind it.
+    /// Notes that part of a response has arrived, so the server is alive even if a probe is queued behind it.
     pub fn received_from(&self, address: SocketAddr, now: Instant) {
         if let Some(server) = self.state().servers.get_mut(&address) {
             server.silent_at = now + SILENCE_MAX;
