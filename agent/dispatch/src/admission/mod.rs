@@ -32,7 +32,7 @@ const ROUND_TIME: Duration = Duration::from_millis(10);
 /// The bounds of the number of requests that may start in one round, and the number for the first round.
 const STARTS_MIN: usize = 8;
 const STARTS_MAX: usize = 512;
-const STARTS_FIRST: usize = 64;
+const STARTS_INITIAL: usize = 64;
 /// A TLS handshake counts as this many requests towards the limit of a round.
 const HANDSHAKE_COST: usize = 8;
 /// The cost of a log entry in addition to its size, in bytes. It limits the number of small writes in progress.
@@ -47,7 +47,7 @@ pub const REFUSAL_DELAY: Duration = Duration::from_millis(250);
 /// Runs the rounds that limit how fast requests start, and refuses the requests that have waited too long.
 pub async fn run<H: Host>(host: &H, admission: &Admission) {
     let _limit = RoundLimit(&admission.starts);
-    let mut starts = STARTS_FIRST;
+    let mut starts = STARTS_INITIAL;
     admission.starts.begin_round(starts);
     let mut next_sweep = host.now();
     loop {
@@ -276,6 +276,6 @@ mod tests {
                 assert!(expected.contains(&(0..60).fold(first, round)), "{cost_us} µs from {first}");
             }
         }
-        assert_eq!(next_starts(STARTS_FIRST, Duration::ZERO, false), STARTS_FIRST, "no more than is needed");
+        assert_eq!(next_starts(STARTS_INITIAL, Duration::ZERO, false), STARTS_INITIAL, "no more than is needed");
     }
 }

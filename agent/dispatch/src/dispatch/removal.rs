@@ -26,7 +26,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 const NAMED_NODES_MAX: usize = 5;
 const AT_AGENT: &str = "/v1/agent/service/deregister/{id}";
 /// The reason shown if an agent has removed the request without giving one, as when the instance's token is gone.
-const UNWRITTEN_REASON: &str = "it could not report why; see its log. If the instance is defined in a configuration file, \
+const UNREPORTED_REASON: &str = "it could not report why; see its log. If the instance is defined in a configuration file, \
                                 remove it there, and run `lictor reload`";
 
 fn has_live_agent(store: &Store, node: &str) -> bool {
@@ -67,7 +67,7 @@ pub(super) async fn remove<H: Host>(
         return remove_from_catalog(host, request, caller, instance).await;
     }
     if view.store.check(node, &check_id).is_none() {
-        reason = Some(UNWRITTEN_REASON.to_owned());
+        reason = Some(UNREPORTED_REASON.to_owned());
     }
     // If this fails, the request expires, and the agent removes it.
     write(Command::Deregister(Deregister::Check(node.clone(), check_id))).await;

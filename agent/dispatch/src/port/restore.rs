@@ -4,7 +4,7 @@ use crate::authorize;
 use crate::forward::{self, CALL_TIMEOUT, confirmed_view, outcome_unknown};
 use crate::host::{Host, await_store};
 use crate::sync::{Submitter, submit, submit_for_client};
-use crate::wan::shared::FOREIGN_ID;
+use crate::wan::shared::FOREIGN_RESTORE_BITS;
 use lictor_api::call::Reply;
 use lictor_api::http::{refusal, wan};
 use lictor_api::rpc::restore::RestoreTarget;
@@ -207,7 +207,7 @@ pub async fn restore<H: Host>(host: &H, store: &Store, origin: &Origin, token: &
 
     // A move from Consul may rename its datacenter.
     let is_foreign = origin.consul_datacenter.is_none() && origin.other_datacenter(store, own).is_some();
-    let id = host.rng().number() | if is_foreign { FOREIGN_ID } else { 0 };
+    let id = host.rng().number() | if is_foreign { FOREIGN_RESTORE_BITS } else { 0 };
     // Client agents of another datacenter cannot move to this one.
     let predecessors = if is_foreign { Vec::new() } else { origin.predecessors(host) };
     let last_step = |count| match predecessors.is_empty() {

@@ -132,7 +132,7 @@ async fn execute_here<H: Host>(
         Submitter::Token(secret) => identify_locally(host, &host.view(), secret),
     };
     match caller {
-        Ok(caller) => match worth_writing(host, command.clone(), &caller.may) {
+        Ok(caller) => match without_unfounded_misses(host, command.clone(), &caller.may) {
             Some(command) => execute(host, command, &caller, Grant::AgentSync, None, deadline)
                 .await
                 .map_or_else(Attempt::from, Attempt::Done),
@@ -148,7 +148,7 @@ async fn execute_here<H: Host>(
 
 /// Removes the reported failed look-ups that would change no trouble; `None` if the command had nothing else. A command
 /// that will be denied stays as it is, so that the outcome does not reveal which names have existed.
-fn worth_writing<H: Host>(host: &H, mut command: Command, permissions: &Permissions) -> Option<Command> {
+fn without_unfounded_misses<H: Host>(host: &H, mut command: Command, permissions: &Permissions) -> Option<Command> {
     if let Command::Depend { node, on } = &mut command
         && !on.is_empty()
         && permissions.allows(Access::Write, Resource::Node, node)

@@ -23,7 +23,7 @@ const POLL_INTERVAL_MIN: Duration = Duration::from_secs(2);
 /// open while a live member has this node's name.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// How long the configured addresses are tried before the remembered members: a little more than a dial's timeout.
-const CONFIGURED_FIRST: Duration = Duration::from_secs(6);
+const REMEMBERED_DELAY: Duration = Duration::from_secs(6);
 /// Maximum number of remembered members.
 pub const PEERS_MAX: usize = 256;
 /// Up to this many remembered members are all tried at once.
@@ -252,7 +252,7 @@ impl<H: Host, F: FnOnce() + Send + Sync> Pool for Lan<'_, H, F> {
         let (result, ()) = join(first, async {
             // An agent that is moved to another cluster should not return to its old one first.
             let may_change = host.cluster().is_none();
-            with_timeout(host, if may_change { CONFIGURED_FIRST } else { Duration::ZERO }, configured.notified()).await;
+            with_timeout(host, if may_change { REMEMBERED_DELAY } else { Duration::ZERO }, configured.notified()).await;
             let needs_members = host.facts().config.server || self.lacks_servers();
             let tried = if needs_members { self.try_remembered().await } else { Vec::new() };
             // Finds servers that were rebuilt and restored, however this agent had joined. Gossip must try them together.

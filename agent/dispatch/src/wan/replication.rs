@@ -31,7 +31,7 @@ const SIGNING_DELAY: Duration = Duration::from_secs(30);
 /// An intermediate CA that becomes valid within this many seconds is kept: a later one would be no better.
 const SKEW_MAX: u64 = 3600;
 /// How long a deleted token that has come back is reported.
-const RETURNED_TIME: Duration = Duration::from_secs(24 * 3600);
+const RETURNED_TOKEN_REPORT_TIME: Duration = Duration::from_secs(24 * 3600);
 /// Size from which changes are split into several entries of the log, in bytes.
 const BATCH: usize = 1 << 20;
 /// The index recorded for a copy between two batches. No primary has it, since no shared row is written so early.
@@ -239,7 +239,7 @@ fn note_returned_tokens<H: Host>(host: &H, federation: &Federation, rows: &[Shar
     let copied_ms = status.confirmed.map_or(u64::MAX, |at| at.unix_ms(host.now().unix_ms_at_zero(host.unix_ms())));
     let earlier = tokens(rows).filter(|token| token.created_ms < copied_ms && !token.has_expired(host.unix_ms()));
     let returned = earlier.filter(|token| view.store.acl().token_by(&token.digest).is_none());
-    status.returned.extend(returned.map(|token| (token.accessor, host.now() + RETURNED_TIME)));
+    status.returned.extend(returned.map(|token| (token.accessor, host.now() + RETURNED_TOKEN_REPORT_TIME)));
 }
 
 /// Makes this datacenter a secondary, unless it would lose rows. A primary that is empty or has another cluster's or

@@ -105,9 +105,9 @@ pub(crate) async fn vault_intermediate<H: Host>(
 
 /// The bits that are set in a restore's ID if its backup comes from another datacenter. The mark is part of the ID
 /// because every version of the replication messages carries that to the secondaries.
-pub(crate) const FOREIGN_ID: u64 = 0xffff_ffff << 32;
+pub(crate) const FOREIGN_RESTORE_BITS: u64 = 0xffff_ffff << 32;
 
 /// Whether the restore with this ID has brought the data of another datacenter.
 pub(crate) const fn is_foreign(id: u64) -> bool {
-    id & FOREIGN_ID == FOREIGN_ID
+    id & FOREIGN_RESTORE_BITS == FOREIGN_RESTORE_BITS
 }

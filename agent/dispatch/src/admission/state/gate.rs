@@ -131,7 +131,7 @@ impl Gate {
             let was_half_used = state.is_half_used();
             state.used = state.used.saturating_add(cost);
             if !was_half_used && state.is_half_used() {
-                self.call_attention();
+                self.wake_admission_task();
             }
         }
         has_room
@@ -156,7 +156,7 @@ impl Gate {
     fn enqueue(&self, mut waiter: Waiter) -> u64 {
         let state = &mut *lock(&self.state);
         if !state.is_waited_for() {
-            self.call_attention();
+            self.wake_admission_task();
         }
         state.last_id += 1;
         let queue = &mut state.queues[waiter.class as usize];
@@ -173,7 +173,7 @@ impl Gate {
         state.last_id
     }
 
-    fn call_attention(&self) {
+    fn wake_admission_task(&self) {
         self.shared.attention.notify_waiters();
     }
 
