@@ -16,18 +16,18 @@ const PAGES_MAX: usize = 100;
 /// Maximum number of items in one list.
 const ITEMS_MAX: usize = 10_000;
 
-/// An API of a provider, as errors describe it.
+/// A cloud provider's API, with what is needed to describe its errors.
 #[derive(Clone, Copy)]
 pub(crate) struct Api {
     pub(crate) name: &'static str,
     /// What the credentials must allow.
     pub(crate) permissions: &'static str,
-    /// Extracts the error code from an error response. The message beside it may quote the request's credentials.
+    /// Extracts the code from an error response, but not the message, which may quote the request's credentials.
     pub(crate) error_code: fn(&[u8]) -> Option<String>,
 }
 
 impl Api {
-    /// The body of a successful response.
+    /// Sends a request, retrying while it is throttled, and returns the body of a successful response.
     pub(crate) async fn send(self, client: &Client, request: Request<Bytes>) -> Result<Bytes, Error> {
         let api = self.name;
         let is_throttling =

@@ -1,4 +1,4 @@
-//! The `key=value` syntax of an entry, as go-discover defines it.
+//! The `key=value` syntax of a `retry_join` entry, as go-discover defines it.
 
 use std::collections::BTreeMap;
 
@@ -44,7 +44,7 @@ impl Arguments {
 /// The bare or quoted word at the start of a text, and what follows after any blanks.
 fn word(text: &str) -> Result<(String, &str), &'static str> {
     if text.starts_with('"') {
-        // JSON has the escapes of Go that such values use.
+        // A JSON string has all of Go's escape sequences that occur in such values.
         let mut strings = serde_json::Deserializer::from_str(text).into_iter::<String>();
         let word = strings.next().and_then(Result::ok).ok_or("has an unclosed quote or an invalid escape")?;
         return Ok((word, text[strings.byte_offset()..].trim_start()));

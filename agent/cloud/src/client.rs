@@ -35,7 +35,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// reqwest's own verifier would refuse a self-signed certificate that is given as the CA.
+    /// Which servers to accept. reqwest's own verifier would refuse a self-signed certificate that is given as the CA.
     pub(crate) fn trust(&self) -> ServerTrust {
         match &self.ca {
             _ if self.insecure => ServerTrust::Anyone,
@@ -67,9 +67,9 @@ impl Settings {
 /// Limits of one request.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// For the whole exchange.
+    /// Timeout of the whole exchange.
     pub timeout: Duration,
-    /// For the response body, in bytes.
+    /// Maximum size of the response body, in bytes.
     pub size: usize,
 }
 
@@ -89,11 +89,11 @@ pub enum ClientError {
     Connect(String),
 }
 
-/// Uses the proxy of the environment, except for loopback and metadata services, which a proxy cannot reach.
+/// An HTTP client that uses the environment's proxy, except for loopback addresses and metadata services.
 #[derive(Clone, Debug)]
 pub struct Client {
     proxied: reqwest::Client,
-    /// `None` if all requests go through a given proxy.
+    /// The client without a proxy. `None` if all requests go through a given proxy.
     direct: Option<reqwest::Client>,
 }
 
@@ -105,7 +105,7 @@ impl Client {
         Ok(Self { proxied, direct: Some(direct) })
     }
 
-    /// Uses `proxy` for loopback too, which is then that of the proxy's machine.
+    /// A client that sends every request through `proxy`. A loopback address then means the proxy's machine.
     pub(crate) fn through(proxy: Url, tls: rustls::ClientConfig) -> Result<Self, ClientError> {
         let proxied = Settings::default().builder(tls).proxy(reqwest::Proxy::all(proxy)?).build()?;
         Ok(Self { proxied, direct: None })
@@ -124,7 +124,7 @@ impl Client {
         limits: Limits,
         is_throttling: impl Fn(&[u8]) -> bool,
     ) -> Result<Response<Bytes>, ClientError> {
-        // The other half of the time is for the requests.
+        // Backoff may take half of the timeout; the other half is for the requests.
         let mut delays_left = limits.timeout / 2;
         let mut backoff = BACKOFF;
         let mut rng = Rng::new(RandomState::new().hash_one(()));

@@ -18,7 +18,7 @@ pub enum Error {
     Program { program: String, cause: String },
     #[error("the kubeconfig file {0}")]
     Kubeconfig(&'static str),
-    /// Credentials, a region or a project.
+    /// No credentials, region or project were found.
     #[error("found no {what}{}: {remedy}", cause.as_ref().map(|cause| format!(" ({cause})")).unwrap_or_default())]
     Missing { what: &'static str, cause: Option<String>, remedy: &'static str },
     #[error(transparent)]

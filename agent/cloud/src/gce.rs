@@ -22,7 +22,7 @@ const API: Api =
 const ENDPOINT: &str = "https://compute.googleapis.com/compute/v1";
 const TOKEN_ENDPOINT: &str = "https://oauth2.googleapis.com/token";
 const SCOPE: &str = "https://www.googleapis.com/auth/compute.readonly";
-/// Zones that are searched at once. A project has over a hundred.
+/// Number of zones that are searched concurrently. A project has over a hundred.
 const CONCURRENCY: usize = 8;
 
 fn error_code(body: &[u8]) -> Option<String> {
@@ -161,7 +161,7 @@ struct CredentialsFile {
 }
 
 impl CredentialsFile {
-    /// The file of the entry, or that of the application default credentials.
+    /// Reads the file that `credentials_file` names, or else Google's application default credentials.
     async fn find(arguments: &Arguments) -> Result<Option<Self>, Error> {
         let named = arguments.get("credentials_file").map(str::to_owned);
         let named = named.or_else(|| variable("GOOGLE_APPLICATION_CREDENTIALS")).map(PathBuf::from);

@@ -18,7 +18,7 @@ use tokio::process::Command;
 /// Limits of a request to a metadata or token service.
 pub(crate) const LIMITS: Limits = Limits { timeout: Duration::from_secs(10), size: 1 << 20 };
 const IMDS_TOKEN: &str = "x-aws-ec2-metadata-token";
-/// With a hop limit of 1, the response never reaches a container.
+/// Timeout of the IMDSv2 token request. It is short: with a hop limit of 1, the response never reaches a container.
 const IMDS_TOKEN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Whether a variable of the environment is set to `true`.
@@ -65,7 +65,7 @@ impl Lookup {
 #[derive(Debug)]
 struct Io {
     client: Client,
-    /// A chain of credential sources hides the errors of its members.
+    /// The first I/O failure, recorded because reqsign's chain of credential sources hides their errors.
     first_failure: OnceLock<String>,
 }
 
@@ -77,8 +77,8 @@ impl Io {
 
 impl HttpSend for Io {
     async fn http_send(&self, mut request: Request<Bytes>) -> reqsign_core::Result<Response<Bytes>> {
-        // reqsign falls back to IMDSv1 neither after a timeout nor for the region. So it gets an empty token, which is
-        // then not sent.
+        // reqsign does not fall back to IMDSv1 after a timeout, or for the region. To force that fallback, a failed
+        // token request returns an empty token, which is removed from later requests.
         if request.uri().path().ends_with("/latest/api/token") && !is_true("AWS_EC2_METADATA_V1_DISABLED") {
             let response = self.client.send(request, Limits { timeout: IMDS_TOKEN_TIMEOUT, ..LIMITS }).await;
             return Ok(response.ok().filter(|response| response.status().is_success()).unwrap_or_default());

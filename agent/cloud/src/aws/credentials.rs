@@ -1,4 +1,5 @@
-//! Finds credentials. reqsign's own roles lack `credential_source`, web identities, and the region and endpoint of STS.
+//! Finds AWS credentials. Roles are assumed here, since reqsign's support for them lacks `credential_source`, web
+//! identities, and the region and endpoint of STS.
 
 use crate::Arguments;
 use crate::signing::is_true;
@@ -89,7 +90,7 @@ impl Sts<'_> {
             };
         let Some(source) = source? else { return Ok(None) };
 
-        // A form, as from AWS's SDKs. reqsign would send a query, which not every service with this API takes.
+        // Send a form body, as AWS's SDKs do. reqsign would send a query string, which not every STS service accepts.
         let form = form_urlencoded::Serializer::new(String::new())
             .extend_pairs([("Action", "AssumeRole"), ("Version", "2011-06-15")])
             .extend_pairs([("RoleArn", role), ("RoleSessionName", &session)])

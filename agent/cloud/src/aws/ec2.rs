@@ -35,7 +35,7 @@ struct Reservation {
 #[serde(default, rename_all = "camelCase")]
 struct Instance {
     private_ip_address: String,
-    /// The public one.
+    /// The public IPv4 address.
     ip_address: String,
     network_interface_set: Set<Interface>,
 }

@@ -71,7 +71,7 @@ impl Service {
 
         let credential = match credentials::explicit(&lookup.context, arguments).await {
             Ok(None) => {
-                // An invalid file may be meant to select other credentials than the machine's.
+                // Fail on an invalid AWS config file: it may be meant to select other credentials than the machine's.
                 shared_files?;
                 credentials::find(&lookup.context, &region).await
             }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 const PATHS: [(&str, &str); 2] =
     [("AWS_CONFIG_FILE", "~/.aws/config"), ("AWS_SHARED_CREDENTIALS_FILE", "~/.aws/credentials")];
 
-/// Quotes nothing of the line, which may hold a secret.
+/// An invalid line in an AWS config file. The error does not quote the line, which may hold a secret.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 enum SyntaxError {
     #[error("line {0} precedes the first section; add one, such as [default]")]
@@ -18,10 +18,10 @@ enum SyntaxError {
     Line(usize),
 }
 
-/// Serves the rewritten files, and any other as it is.
+/// A file reader for reqsign that returns the rewritten AWS files, and any other file unchanged.
 #[derive(Debug)]
 struct SharedFiles {
-    /// By path.
+    /// The rewritten content of each file, by path.
     rewritten: BTreeMap<String, String>,
     others: Context,
 }
@@ -54,7 +54,8 @@ pub(super) async fn install(context: &mut Context) -> Result<(), Error> {
     result
 }
 
-/// As in Python's `configparser`, a line continues a setting only if it is indented further than that.
+/// Rewrites a file for reqsign's parser. As in Python's `configparser`, a line continues a setting only if it is
+/// indented further than that setting.
 fn rewrite(text: &str) -> Result<String, SyntaxError> {
     let mut rewritten = String::new();
     let mut setting_indent = None;

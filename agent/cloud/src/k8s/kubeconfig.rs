@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-/// A release accepted any value in these fields of clusters and users, as it did not read them.
+/// Fields of clusters and users that are ignored if they have the wrong type, since an earlier release never read them.
 const LENIENT_FIELDS: [&str; 9] = [
     "proxy-url",
     "tls-server-name",
@@ -25,7 +25,7 @@ const LENIENT_FIELDS: [&str; 9] = [
 /// One or more files. Where they disagree, the first takes precedence.
 pub(super) struct Kubeconfig(Vec<File>);
 
-/// kubectl writes `null` for an empty list.
+/// One kubeconfig file. The lists are optional because kubectl writes `null` for an empty one.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 struct File {
@@ -112,7 +112,7 @@ impl Kubeconfig {
         for path in paths {
             let text = String::from_utf8_lossy(&system::read(path).await?).into_owned();
             let documents = serde_saphyr::from_multiple(&text).or_else(|error| parse_leniently(&text).ok_or(error));
-            // The parser's message quotes the file.
+            // Report only the line number: the parser's message quotes the file, which holds credentials.
             let documents: Vec<File> = documents.map_err(|error| {
                 let line = error.location().map(|place| format!(" (line {})", place.line())).unwrap_or_default();
                 Error::File { path: path.clone(), cause: format!("it is not a valid kubeconfig file{line}") }
@@ -171,7 +171,7 @@ fn warn_unsupported(user: &User) {
     }
 }
 
-/// Warns only once, since the file is read again for each search and each watch.
+/// Warns of an ignored kubeconfig setting. It warns only once, since each search and watch reads the file again.
 pub(super) fn warn_ignored(what: &'static str, advice: &str) {
     static WARNED: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
     if lock(&WARNED).insert(what) {
@@ -179,13 +179,13 @@ pub(super) fn warn_ignored(what: &'static str, advice: &str) {
     }
 }
 
-/// Templates write empty text for the fields that are unused.
+/// The field's value unless it is empty, as it is for unused fields in files generated from templates.
 pub(super) fn given(field: &Option<String>) -> Option<&str> {
     field.as_deref().filter(|text| !text.is_empty())
 }
 
 impl File {
-    /// Relative paths start at the file's directory. Templates write empty ones for those that are unused.
+    /// Resolves relative paths against `directory`, and drops the empty paths that templates write for unused fields.
     fn resolve_paths(&mut self, directory: &Path) {
         let resolve = |path: &mut Option<PathBuf>| {
             *path = path.take().filter(|path| !path.as_os_str().is_empty()).map(|path| directory.join(path));

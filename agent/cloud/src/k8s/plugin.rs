@@ -15,7 +15,7 @@ use tokio::sync::Mutex;
 /// How long credentials must still be valid, so that a request arrives in time.
 const VALIDITY_MIN: Duration = Duration::from_secs(5);
 
-/// The last run. It stays locked during a run, so that concurrent requests share one.
+/// The last plugin run and its credentials. The lock is held during a run, so that concurrent requests share one.
 static CACHE: Mutex<Option<Run>> = Mutex::const_new(None);
 
 struct Run {

@@ -10,7 +10,7 @@ use rustls::{DigitallySignedStruct, Error, SignatureScheme};
 use std::sync::Arc;
 
 pub(super) fn parse(text: &str) -> Option<Url> {
-    // reqwest would silently bypass any other proxy.
+    // reqwest would silently connect directly if the proxy's URL failed these tests.
     let is_usable = |url: &Url| {
         matches!(url.scheme(), "http" | "https" | "socks5" | "socks5h")
             && url.has_host()

@@ -14,15 +14,15 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 const API: Api = Api { name: "the Kubernetes API", permissions: "list and watch", error_code };
-/// Objects in a page, unless they are too large for one response.
+/// Number of objects requested per page. It is reduced if a response is too large.
 const PAGE_SIZE: usize = 200;
 const OBJECTS_MAX: usize = 200_000;
-/// etcd stores objects of up to 1.5 MiB, in a denser encoding.
+/// Maximum size of a watch event, in bytes. etcd stores objects of up to 1.5 MiB, in a denser encoding than JSON.
 const EVENT_MAX: usize = 8 << 20;
 /// The API server ends a watch after this time, so one that lasts much longer has lost its connection.
 const WATCH_TIME: Duration = Duration::from_secs(45);
 const WATCH_TIMEOUT: Duration = Duration::from_secs(55);
-/// A watch from a version that the server does not have yet, as after a restore of etcd, is silent.
+/// How often the collection is listed again. After a restore of etcd, a watch from a later version gets no events.
 const LIST_INTERVAL: Duration = Duration::from_secs(300);
 /// The least time between the starts of two lists, and of two watches.
 const LIST_DELAY: Duration = Duration::from_secs(3);
@@ -121,7 +121,7 @@ impl Cluster {
         }
     }
 
-    /// Returns when a new list is needed.
+    /// Lists the collection, and then watches it until a new list is needed.
     async fn list_and_watch<T>(
         &self,
         path: &str,
@@ -194,7 +194,7 @@ impl Collection<'_> {
         Err(Error::TooMany(OBJECTS_MAX))
     }
 
-    /// `None` if the version has expired. It waits for a while if the server asks for that, since a new list costs more.
+    /// Opens a watch; `None` if `version` has expired. A throttled request is retried, since a new list costs more.
     async fn open_watch(&self, version: &str) -> Result<Option<reqwest::Response>, Error> {
         let seconds = WATCH_TIME.as_secs().to_string();
         let query = [
@@ -232,7 +232,7 @@ fn failed(cause: impl Into<ClientError>) -> Error {
     Error::Request { api: API.name, cause: cause.into() }
 }
 
-/// Returns the version from which to go on; `None` if it has expired.
+/// Reports the events of one watch. Returns the resource version to resume from; `None` if that has expired.
 async fn read_events<T>(
     mut response: reqwest::Response,
     mut version: String,
