@@ -17,7 +17,7 @@ use std::fmt::Display;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("1 error(s) decoding:\n\n* error decoding '{}': {cause}", path.as_deref().unwrap_or_default())]
 pub struct Error {
-    /// Such as `Routes[0].Match`.
+    /// Where the value is, such as `Routes[0].Match`.
     pub path: Option<String>,
     pub cause: String,
 }
@@ -62,7 +62,7 @@ impl<'a> Decoder<'a, '_> {
         if self.path.is_empty() { key.to_owned() } else { format!("{}.{key}", self.path) }
     }
 
-    /// Adds this position to an error, unless it arose further down.
+    /// Adds this value's path to an error, unless the error has a deeper one already.
     fn locate(&self, error: Error) -> Error {
         Error { path: error.path.or_else(|| Some(self.path.clone())), ..error }
     }
@@ -95,7 +95,7 @@ impl<'a> Decoder<'a, '_> {
         Ok(members)
     }
 
-    /// The members by the fields that they name. Of several spellings, the exact one takes precedence.
+    /// Matches the object's keys to the struct fields in `names`. Of several spellings, the exact one takes precedence.
     fn fields(&self, names: &'static [&'static str]) -> Result<Vec<(&'a str, Self)>, Error> {
         let mut fields = BTreeMap::new();
         for (key, value) in self.members()? {

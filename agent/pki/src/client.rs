@@ -1,4 +1,4 @@
-//! TLS for clients of anything but the server port.
+//! TLS configuration for clients of anything but lictor's server RPC port.
 
 use crate::verifier::ServerTrust;
 use rustls::ClientConfig;

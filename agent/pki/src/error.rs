@@ -16,7 +16,7 @@ impl From<KeyError> for Error {
     }
 }
 
-/// The variant decides which alert the peer receives.
+/// Converts a webpki error. The chosen `CertificateError` variant decides which TLS alert the peer receives.
 pub(crate) fn from_webpki(error: webpki::Error) -> Error {
     Error::InvalidCertificate(match error {
         webpki::Error::UnknownIssuer => CertificateError::UnknownIssuer,

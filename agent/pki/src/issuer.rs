@@ -46,7 +46,7 @@ pub fn subject_key_id(certificate: &[u8]) -> Option<Vec<u8>> {
 }
 
 impl Issuer {
-    /// `certificate` is in DER.
+    /// Pairs a CA `certificate` in DER with its private key.
     pub fn new(certificate: &[u8], key: &PrivateKey) -> Result<Self, IssueError> {
         let (_, parsed) = x509_parser::parse_x509_certificate(certificate).or(Err(IssueError::Certificate))?;
         if !key.has_public_key(parsed.public_key().raw) {
@@ -85,8 +85,8 @@ impl Issuer {
         issuer.complete(&draft, None, Some(&public))
     }
 
-    /// Signs a certificate with the subject, the key and the key identifier of another CA certificate, so that what that one signs
-    /// also chains up to this one.
+    /// Signs a certificate with the subject, key and key identifier of the CA certificate `other`, so that the
+    /// certificates issued by `other` also chain up to this CA.
     ///
     /// # Errors
     /// As [`Self::sign`].
@@ -146,7 +146,7 @@ fn fields(certificate: &[u8]) -> Option<Vec<&[u8]>> {
     der::elements(der::elements(certificate)?.first()?)
 }
 
-/// The key of a draft, which has no signature.
+/// A dummy key for draft certificates. It makes an empty signature.
 struct Placeholder;
 
 impl PublicKeyData for Placeholder {

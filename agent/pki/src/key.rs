@@ -43,7 +43,7 @@ impl fmt::Debug for PrivateKey {
     }
 }
 
-/// An ECDSA key on this curve in PKCS #8, with the public key: it is optional in the input, but ring requires it.
+/// Re-encodes an ECDSA key on `$curve` in PKCS #8 with its public key, which the input may lack but ring requires.
 macro_rules! reencoded {
     ($curve:ident, $key:expr) => {
         match $key {
@@ -65,17 +65,21 @@ impl PrivateKey {
         }
     }
 
+    /// Reads a key in PKCS #8, DER.
+    ///
     /// # Errors
     /// [`KeyError::Unsupported`].
     pub fn from_pkcs8(der: &[u8]) -> Result<Self, KeyError> {
         Self::from_der(&PrivateKeyDer::Pkcs8(der.into()))
     }
 
-    /// The content decides the encoding, as in Go: some tools write a PEM label that does not match it.
+    /// Reads a DER key and detects its encoding, as Go does: some tools write a PEM label that does not match it.
     pub(crate) fn from_unlabelled(der: &[u8]) -> Result<Self, KeyError> {
         Self::from_der(&PrivateKeyDer::try_from(der).or(Err(KeyError::Unsupported))?)
     }
 
+    /// Reads a DER key in PKCS #8, SEC 1 or PKCS #1.
+    ///
     /// # Errors
     /// [`KeyError::Unsupported`].
     pub fn from_der(key: &PrivateKeyDer<'_>) -> Result<Self, KeyError> {
@@ -154,7 +158,7 @@ impl PrivateKey {
         Ok(CertifiedKey::new(chain, Arc::clone(&self.signer)))
     }
 
-    /// `info`: a SubjectPublicKeyInfo in DER.
+    /// Whether `info`, a `SubjectPublicKeyInfo` in DER, is the public half of this key.
     pub(crate) fn has_public_key(&self, info: &[u8]) -> bool {
         self.signer.public_key().is_some_and(|own| *own == *info)
     }

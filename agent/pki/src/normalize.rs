@@ -31,21 +31,21 @@ const POLICIES: [&[u8]; 3] = [&[6, 3, 0x55, 0x1d, 32], &[6, 3, 0x55, 0x1d, 33], 
 pub(crate) enum Role {
     EndEntity,
     Intermediate,
-    /// Only the public key is read, so no extension matters.
+    /// A certificate of which only the public key is read, so that no extension matters.
     KeyHolder,
 }
 
-/// A certificate as webpki is to see it.
+/// A certificate as it is passed to webpki, rewritten if necessary.
 #[derive(Debug)]
 pub(crate) struct Normalized<'a> {
     pub(crate) der: CertificateDer<'a>,
     pub(crate) uri_constraints: Vec<UriConstraints>,
-    /// The signed part of the original, if that of `der` differs.
+    /// The signed part (`TBSCertificate`) of the original certificate, if rewriting has changed it.
     original_body: Option<&'a [u8]>,
 }
 
 impl<'a> Normalized<'a> {
-    /// A malformed certificate stays as it is, for webpki to refuse.
+    /// Rewrites a certificate for its role. A malformed one is left unchanged, so that webpki refuses it.
     pub(crate) fn new(certificate: &'a [u8], role: Role) -> Self {
         Self::rewritten(certificate, role).unwrap_or_else(|| Self {
             der: certificate.into(),
@@ -120,7 +120,7 @@ pub(crate) struct OriginalSignature<'a> {
 
 impl SignatureVerificationAlgorithm for OriginalSignature<'_> {
     fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
-        // By identity, so that no certificate borrows the signature of an equal one that had other constraints.
+        // Compare pointers: two certificates with different constraints may be equal once they are rewritten.
         let holder = self.chain.iter().find(|certificate| certificate.der.as_ptr_range().contains(&message.as_ptr()));
         let signed = holder.and_then(|certificate| certificate.original_body).unwrap_or(message);
         self.algorithm.verify_signature(key, signed, signature)

@@ -15,13 +15,13 @@ use webpki::ring as builtin;
 pub fn provider() -> CryptoProvider {
     #[expect(deprecated, reason = "it lacks a post-quantum key exchange, which is added here")]
     let provider = rustls::crypto::ring::default_provider();
-    // A client sends shares for the first two. P-384 would make each HTTPS check several times as costly.
+    // Clients send key shares for the first two groups. A P-384 share would make HTTPS checks several times as costly.
     let kx_groups = vec![&x25519mlkem768::Group, X25519, SECP256R1, SECP384R1, &secp521r1::Group];
     CryptoProvider { kx_groups, signature_verification_algorithms: ALGORITHMS, key_provider: &Keys, ..provider }
 }
 
-/// [`provider`] for connections to agents and mesh proxies. A server of rustls without the hybrid chooses the slow P-384
-/// whenever the client has it, which a fleet that returns from an outage cannot afford.
+/// [`provider`] without P-384 and P-521, for connections to agents and mesh proxies. A rustls server without
+/// X25519MLKEM768 chooses the slow P-384 if it is offered, which costs too much when a whole fleet reconnects.
 pub fn peer_provider() -> CryptoProvider {
     CryptoProvider { kx_groups: vec![&x25519mlkem768::Group, X25519, SECP256R1], ..provider() }
 }

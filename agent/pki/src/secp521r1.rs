@@ -49,7 +49,7 @@ impl Signer for Key {
     }
 }
 
-/// A TLS 1.2 server uses a P-521 certificate only with clients that offer this group (RFC 8422 §5.1).
+/// ECDHE on P-521. A TLS 1.2 server uses a P-521 certificate only with clients that offer this group (RFC 8422 §5.1).
 #[derive(Debug)]
 pub(crate) struct Group;
 

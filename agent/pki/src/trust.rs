@@ -47,7 +47,7 @@ impl ExtendedKeyUsageValidator for Usage {
 pub struct TrustStore {
     certificates: Vec<CertificateDer<'static>>,
     anchors: Vec<TrustAnchor<'static>>,
-    /// What was removed from each anchor.
+    /// For each of `anchors`, the URI name constraints that were removed from it because webpki refuses them.
     uri_constraints: Vec<Option<UriConstraints>>,
     subjects: Vec<DistinguishedName>,
 }
@@ -82,7 +82,7 @@ impl TrustStore {
         self.certificates.is_empty()
     }
 
-    /// The names by which a client chooses its certificate.
+    /// The subjects of the trusted certificates, from which a client chooses the certificate to present.
     pub(crate) fn subjects(&self) -> &[DistinguishedName] {
         &self.subjects
     }
@@ -109,7 +109,7 @@ impl TrustStore {
     }
 }
 
-/// Old roots have no basic constraints, so without them only a certificate of another issuer is an end entity.
+/// Whether a certificate is not a CA. One without basic constraints is a CA if it is self-issued, as old roots are.
 fn is_end_entity(certificate: &[u8]) -> bool {
     let Ok((_, parsed)) = parse_x509_certificate(certificate) else { return false };
     match parsed.basic_constraints() {
@@ -154,7 +154,7 @@ fn allows_uris(path: &VerifiedPath<'_>, chain: &[Normalized<'_>], store: &TrustS
         below.iter().all(|certificate| constraints.allow(&certificate.der))
     };
     for intermediate in path.intermediate_certificates() {
-        // By identity: certificates that differ only in these constraints are equal once they are normalized.
+        // Compare pointers: certificates that differ only in URI constraints are equal once they are normalized.
         let issuer = chain.iter().find(|certificate| std::ptr::eq(&certificate.der[..], &intermediate.der()[..]))?;
         if !issuer.uri_constraints.iter().all(|constraints| allow_all(constraints, &below)) {
             return Some(false);
@@ -165,6 +165,8 @@ fn allows_uris(path: &VerifiedPath<'_>, chain: &[Normalized<'_>], store: &TrustS
     Some(store.uri_constraints.get(anchor)?.iter().all(|constraints| allow_all(constraints, &below)))
 }
 
+/// Verifies that a certificate is valid for `name`.
+///
 /// # Errors
 /// When none of the certificate's subject alternative names matches.
 pub fn verify_name(certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {

@@ -11,7 +11,7 @@ const PERMITTED: u8 = 0xa0;
 const EXCLUDED: u8 = 0xa1;
 const URI: u8 = 0x86;
 
-/// The domains, in lower case. One that begins with a dot stands for its subdomains.
+/// The URI name constraints of a CA, as domains in lower case. One that begins with a dot stands for its subdomains.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct UriConstraints {
     permitted: Vec<Vec<u8>>,
@@ -46,7 +46,7 @@ impl UriConstraints {
         (!uris.permitted.is_empty() || !uris.excluded.is_empty()).then_some((uris, fields))
     }
 
-    /// Whether they allow all URIs of a certificate.
+    /// Whether these constraints allow all URIs of a certificate.
     pub(crate) fn allow(&self, certificate: &[u8]) -> bool {
         let Ok((_, parsed)) = parse_x509_certificate(certificate) else { return false };
         let Ok(names) = parsed.subject_alternative_name() else { return false };
@@ -57,7 +57,7 @@ impl UriConstraints {
         })
     }
 
-    /// For Go, a domain without a leading dot covers its subdomains too, and for Envoy it does not. Both must agree.
+    /// Whether both Go and Envoy allow `host`. Only for Go does a domain without a leading dot cover its subdomains.
     fn allow_host(&self, host: &[u8]) -> bool {
         let is_permitted =
             |domain: &Vec<u8>| if domain.starts_with(b".") { host.ends_with(domain) } else { host == domain };
@@ -69,7 +69,7 @@ impl UriConstraints {
     }
 }
 
-/// In lower case. `None` unless it is a plain domain name.
+/// The host of a URI, in lower case. `None` unless it is a plain domain name.
 fn host_of(uri: &str) -> Option<String> {
     let authority = uri.split_once("://")?.1.split(['/', '?', '#']).next()?;
     let has_port = |(_, port): &(&str, &str)| port.bytes().all(|byte| byte.is_ascii_digit());

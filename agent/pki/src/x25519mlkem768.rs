@@ -48,7 +48,7 @@ impl SupportedKxGroup for Group {
     }
 }
 
-/// The client's side.
+/// The client's side of a key exchange in progress.
 struct Exchange {
     classical: Box<dyn ActiveKeyExchange>,
     key: DecapsulationKey,
