@@ -16,7 +16,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// How often the members are looked up, and the wait is logged.
+/// How often the members to join are looked up again, and the wait for an address is logged.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Returns the configuration once its advertised address is one that the other members can reach.
@@ -103,7 +103,7 @@ pub enum RouteError {
 /// are looked up, and sends them nothing.
 pub fn towards_members(config: &Resolved) -> Result<BTreeSet<IpAddr>, RouteError> {
     lictor_pki::install_provider();
-    // The caller may be inside a runtime.
+    // `block_in_place` allows a second runtime even if the caller is inside one.
     let found = tokio::task::block_in_place(|| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let found = runtime.block_on(members(config));

@@ -65,7 +65,7 @@ pub(crate) enum StartError {
     Thread(io::Error),
     #[error(transparent)]
     Audit(#[from] AuditError),
-    /// A setting that a reload can also change.
+    /// A reloadable setting cannot be applied.
     #[error(transparent)]
     Reloadable(#[from] ApplyError),
     /// A socket is bound, but cannot be cloned or registered with tokio.

@@ -13,11 +13,11 @@ pub(super) struct NodeIdentity {
     pub(super) node_id: Uuid,
     /// Higher at each start, so that gossip about this run overrides that about earlier ones.
     pub(super) generation: u64,
-    /// Locked. `None` under `-dev`.
+    /// The data directory, locked. `None` under `-dev`.
     pub(super) data_dir: Option<DataDir>,
-    /// The primary key first.
+    /// The gossip keys, the primary one first.
     pub(super) gossip_keys: Vec<Key>,
-    /// The key that the operator has replaced in `encrypt` for this start.
+    /// The former value of `encrypt`, if the operator has changed it since the last start.
     pub(super) replaced_key: Option<Key>,
     /// The agent's own tokens that were set over the API, if they are persisted.
     pub(super) tokens: Option<TokenFile>,

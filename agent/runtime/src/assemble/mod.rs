@@ -74,7 +74,7 @@ pub(crate) async fn start(config: &Resolved, log: LogHandle) -> Result<RunningAg
 
     service_manager::loading();
     let Storage { recovered, peers, log: server_log, local } = Storage::open(config, &identity, rng.split())?;
-    // Other servers know this one by the cluster and the engine ID in its log.
+    // Other servers identify this server by the cluster ID and the consensus engine ID in its log store.
     if let Some(role) = &recovered.role {
         client.introduce(|hello| hello.cluster = role.cluster());
         client.sign(role.tags().engine);
@@ -145,7 +145,7 @@ pub(crate) async fn start(config: &Resolved, log: LogHandle) -> Result<RunningAg
     Ok(RunningAgent { node_id, handle, endings: exit_receiver, reloads, live: reloadable, tasks, threads, data_dir })
 }
 
-/// The log's lost lines are counted, and raise a condition.
+/// Opens the audit log, if there is one. Lines that it loses are counted in a metric, and raise a condition.
 fn open_audit_log(config: &Resolved, handle: Arc<Handle>, state: Arc<State>) -> Result<Option<Audit>, AuditError> {
     Audit::create(config, move |count, cause| {
         handle.meter.count_each(Metric::AuditLost, count as u64);
@@ -191,7 +191,7 @@ impl RunningAgent {
     /// Saves the client cache and stops once the local state is written. Returns `code`.
     pub(crate) async fn stop(mut self, code: ExitCode) -> ExitCode {
         let dispatcher = &self.live.dispatcher;
-        // First, since its last lines may need a server to name their tokens.
+        // Close the audit log first: its last lines may need a request to a server to identify their tokens.
         if let Some(audit) = &dispatcher.audit {
             audit.close().await;
         }

@@ -18,14 +18,14 @@ pub(super) struct Network {
     pub(super) tls: Arc<Tls>,
     /// For requests to the server port of other agents.
     pub(super) client: Arc<Client>,
-    /// Bound, but not yet served.
+    /// The listening sockets: bound, but not yet served.
     pub(super) sockets: Sockets,
     pub(super) shared: Vec<(SharedListener, TcpListener)>,
     pub(super) grpc: grpc::Listeners,
 }
 
 impl Network {
-    /// An agent that gets its certificate from the servers waits for it here, before it opens any port.
+    /// Loads TLS and binds the ports. An agent that gets its certificate from the servers waits for it first.
     pub(super) async fn open(config: &Resolved, identity: &NodeIdentity) -> Result<Self, StartError> {
         // A key that was installed with `lictor keyring` takes the place of the configured one.
         let encrypt = identity.gossip_keys.first().cloned();

@@ -67,7 +67,7 @@ impl StateMachineBuilder<'_> {
         Ok(gossip)
     }
 
-    /// A server whose WAN port is taken starts without the pool, because earlier releases did not open that port.
+    /// Adds the WAN gossip pool. If its port is taken, the server starts without it: earlier releases did not bind it.
     fn add_wan_pool(&mut self, agent: &mut Agent, now: Instant) -> Result<Option<WanListener>, StartError> {
         let Some(address) = self.config.addresses.serf_wan else { return Ok(None) };
         let mut listener = match WanListener::bind(self.config, address) {

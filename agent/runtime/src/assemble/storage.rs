@@ -18,9 +18,9 @@ pub(super) struct Storage {
     pub(super) recovered: RecoveredState,
     /// The cluster and the members that this agent last knew.
     pub(super) peers: Peers,
-    /// `None` on a client agent.
+    /// The Raft log store. `None` on a client agent.
     pub(super) log: Option<ServerLog>,
-    /// For the registrations of this agent. `None` under `-dev`.
+    /// The store of this agent's own services and checks. `None` under `-dev`.
     pub(super) local: Option<LocalStore>,
 }
 
@@ -76,7 +76,7 @@ fn open_server_log(config: &Resolved, identity: &NodeIdentity, rng: Rng) -> Resu
     } else if has_peers {
         History::Peers
     } else if config.bootstrap_expect == 1 && has_join_addresses {
-        // It would bootstrap alone before it has tried to join.
+        // The join addresses may lead to an existing cluster, so do not bootstrap alone before trying them.
         History::Unknown
     } else {
         History::None

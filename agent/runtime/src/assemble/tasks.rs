@@ -48,7 +48,7 @@ pub(super) fn spawn(
                 let addresses = peers.addresses.clone();
                 let exit_sender = exit_sender.clone();
                 tasks.spawn(async move {
-                    // It returns only when the agent must give up.
+                    // `join::run` returns only when the agent must stop.
                     let reason = join::run(&*host, addresses, service_manager::ready).await;
                     let _ = exit_sender.send(ExitReason::Fatal(reason));
                 })
@@ -67,7 +67,7 @@ pub(super) fn spawn(
             Task::RootsWatch => tasks.spawn(async move { leaves::watch_roots(&*host, &host.state).await }),
             Task::Cache => {
                 cache::restore(&host);
-                // The file may be from before a change of the cluster.
+                // The restored cache may hold rows of a cluster that this agent has left; `set_cluster` drops them.
                 if let Some(lineage) = peers.lineage {
                     join::set_cluster(&*host, lineage);
                 }

@@ -1,4 +1,4 @@
-//! Runs the leader's work for ACLs (`tasks/acl.rs`).
+//! Runs the ACL maintenance that only the leader does (`tasks/acl.rs`).
 
 use crate::driver::dispatch::Dispatcher;
 use lictor_dispatch::tasks;

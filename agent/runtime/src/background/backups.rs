@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The mean time between two looks at the schedule.
+/// The mean interval between two checks of whether a backup is due.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const RETRY_DELAY: Duration = Duration::from_secs(60);
@@ -21,11 +21,11 @@ const RETRY_DELAY: Duration = Duration::from_secs(60);
 /// What is known of the newest scheduled backup.
 struct NewestBackup {
     backups: ServerBackups,
-    /// When it was last current, in Unix ms. `None` without one.
+    /// When the backup last matched the catalog, in Unix ms. `None` if there is no backup.
     current_ms: Option<u64>,
-    /// `None` if an earlier process has saved it.
+    /// The Raft index of the backup. `None` if it was saved before this process started.
     index: Option<Index>,
-    /// The last restore before it.
+    /// The ID of the last snapshot restore before the backup.
     restore: Option<u64>,
 }
 
@@ -33,7 +33,7 @@ pub(crate) async fn run(dispatcher: Arc<Dispatcher>) {
     let Some(interval) = dispatcher.handle.facts.config.backups.interval else { return };
     let newest = Arc::new(Mutex::new(None));
     loop {
-        // Random, so that a majority of the servers is rarely busy at the same time.
+        // The delay is random, so that a majority of the servers rarely saves a backup at the same time.
         let poll = (interval / 4).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL);
         let delay = poll / 2 + dispatcher.rng().span(poll);
         sleep(delay).await;
@@ -61,7 +61,7 @@ fn save_if_due(host: &Dispatcher, interval: Duration, newest: &mut Option<Newest
     let restore = view.store.last_restore();
     let newest = match newest {
         Some(newest) if newest.backups == backups => newest,
-        // The files continue the schedule, so that restarts displace none of them.
+        // Resume the schedule from the newest file, so that a restart does not rotate old backups out.
         _ => newest.insert(NewestBackup {
             backups: backups.clone(),
             current_ms: backups.newest_ms()?,
@@ -71,9 +71,9 @@ fn save_if_due(host: &Dispatcher, interval: Duration, newest: &mut Option<Newest
     };
 
     let now_ms = clock::unix_ms();
-    // The date may have been set back.
+    // `abs_diff`, since the wall clock may have been set back.
     let is_recent = |current_ms| Duration::from_millis(now_ms.abs_diff(current_ms)) < interval;
-    // After a rebuild, the newest backup must not remain that of the empty cluster.
+    // Save at once after a restore: otherwise a rebuilt cluster's newest backup would be of its empty state.
     if newest.current_ms.is_some_and(is_recent) && newest.restore == restore {
         return Ok(());
     }

@@ -1,4 +1,4 @@
-//! Runs `sync/reboot.rs` with the file that names the boot in which the agent has last run.
+//! Detects a reboot of the machine by the boot ID saved in the data directory, and runs `sync/reboot.rs`.
 
 use crate::driver::dispatch::Dispatcher;
 use crate::os::machine;
@@ -9,7 +9,8 @@ use std::sync::Arc;
 
 const FILE: &str = "boot-id";
 
-/// Reads the file at once. Without it, or without an ID of this boot, a reboot is not known and ends nothing.
+/// Compares the saved boot ID with the current one, and returns the task that ends this node's sessions after a reboot.
+/// If either ID is unknown, no reboot is assumed.
 pub(crate) fn start(dispatcher: Arc<Dispatcher>) -> impl Future<Output = ()> {
     let path = dispatcher.handle.facts.config.data_dir.as_ref().map(|dir| dir.join(FILE));
     let last = path.as_ref().and_then(|path| std::fs::read_to_string(path).ok()).filter(|id| !id.is_empty());
@@ -26,7 +27,7 @@ pub(crate) fn start(dispatcher: Arc<Dispatcher>) -> impl Future<Output = ()> {
 fn save(path: &Path, id: &str) {
     if let Err(error) = deferred::replace(path, id.as_bytes()) {
         tracing::warn!("{} is not written, so the next reboot may end no sessions: {error}", path.display());
-        // With the former ID, a mere restart of the agent would end them.
+        // With the old boot ID in the file, a mere restart of the agent would look like a reboot and end the sessions.
         let _ = std::fs::remove_file(path);
     }
 }

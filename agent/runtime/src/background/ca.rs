@@ -16,7 +16,7 @@ use uuid::Uuid;
 /// Parameters of a new root.
 #[derive(Clone, Debug)]
 pub struct RootParameters {
-    /// `None` stands for a random one.
+    /// The SPIFFE trust domain. `None` generates a random one.
     pub trust_domain: Option<Uuid>,
     pub signing: Signing,
 }

@@ -34,7 +34,7 @@ pub(crate) fn restore(dispatcher: &Dispatcher) {
     }
 }
 
-/// Writes what has changed, for the next run.
+/// Saves the client cache for the next run, if it has changed.
 pub(crate) fn save(dispatcher: &Dispatcher) {
     let Some(dir) = &dispatcher.handle.facts.config.data_dir else { return };
     let Some(changed) = dispatcher.followed.lock().to_save(clock::now(), clock::unix_ms()) else { return };
@@ -42,7 +42,7 @@ pub(crate) fn save(dispatcher: &Dispatcher) {
     write(&dir.join(VIEWS), Some(changed.encode()));
 }
 
-/// `None` removes the file.
+/// Replaces the file with `content`, or removes it if that is `None`. A failure is logged.
 fn write(path: &Path, content: Option<Vec<u8>>) {
     let written = match content {
         Some(content) => datadir::replace(path, &content),

@@ -1,4 +1,4 @@
-//! Runs the examination of this agent (`tasks/conditions.rs`), with its certificates and its disk.
+//! Detects this agent's conditions (`tasks/conditions.rs`), adding checks of its certificates, addresses and disk.
 
 use crate::driver::dispatch::Dispatcher;
 use crate::net::address;
@@ -17,8 +17,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The copy of the conditions in the data directory. Reading it needs no token, which an isolated agent could not
-/// verify. No agent reads it.
+/// The file in the data directory with the active conditions, for `lictor doctor`. Unlike the API it needs no token,
+/// which an isolated agent could not verify. No agent reads it.
 const FILE: &str = "conditions.json";
 const FORMAT: u32 = 1;
 const PACKET_SIZE_INTERVAL: Duration = Duration::from_secs(15);
@@ -33,7 +33,7 @@ struct ConditionsFile {
     conditions: Vec<Condition>,
 }
 
-/// A disk is almost full with less than this share free, and less than this many bytes.
+/// A disk is almost full if its free space is below both `1 / LOW_DIVISOR` of its size and `LOW_BYTES`.
 const LOW_DIVISOR: u64 = 20;
 const LOW_BYTES: u64 = 1 << 30;
 /// With fewer free bytes, the next transaction may fail.
@@ -48,10 +48,10 @@ pub(crate) async fn run(dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
         let mut found = tls.conditions();
         found.extend(address::lost(&addresses));
         if let Some(dir) = data_dir.clone() {
-            // A stalled disk blocks the call.
+            // Use a blocking thread, since a stalled disk would block this call.
             found.extend(tokio::task::spawn_blocking(move || of_disk(&dir)).await.ok().flatten());
         }
-        // An exceeded quota does not show in the free space.
+        // Also report failed writes: an exceeded quota does not show in the free space.
         let failure = dispatcher.handle.write_failure.load_full();
         found.extend(failure.map(|cause| Condition::new(ConditionKind::DiskFull, format!("cannot write {cause}"))));
         found
@@ -69,13 +69,13 @@ pub(crate) async fn run(dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
     );
 }
 
-/// After a lost response, finds out whether only large ones are lost.
+/// Raises a condition if only large packets to a server are lost. It probes after a response was lost.
 async fn detect_large_packet_loss(dispatcher: &Dispatcher) {
     let mut suspect: Option<std::net::SocketAddr> = None;
     loop {
         if suspect.is_none() {
             dispatcher.client.response_lost.notified().await;
-            // An overloaded server loses the responses of many agents, whose probes each cost a handshake.
+            // Spread the probes out: each costs a handshake, and an overloaded server loses many agents' responses.
             let window = PACKET_SIZE_SPREAD * (stretch(dispatcher.local().members.len()) - 1);
             let delay = dispatcher.rng().span(window);
             tokio::time::sleep(delay).await;
@@ -120,7 +120,7 @@ pub(super) fn save(data_dir: &Path, conditions: Vec<Condition>) -> std::io::Resu
     }
     let content = ConditionsFile { format: FORMAT, start: datadir::last_start(data_dir), conditions };
     datadir::replace(&file, &serde_json::to_vec(&content)?).inspect_err(|_| {
-        // The outdated list would pass for the current one.
+        // Remove the file, since readers would take its outdated list for the current one.
         let _ = std::fs::remove_file(&file);
     })
 }
@@ -140,7 +140,7 @@ pub fn of_disk(data_dir: &Path) -> Option<Condition> {
     Some(Condition::new(kind, format!("the file system of {} {state}", data_dir.display())))
 }
 
-/// The text has no numbers, which would change with every write.
+/// The disk's condition, if any, with a description. That has no byte counts, which would change with every write.
 fn classify(free: u64, size: u64, has_inodes: bool) -> Option<(ConditionKind, &'static str)> {
     if size == 0 {
         // Some file systems report no size.

@@ -37,16 +37,16 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use uuid::Uuid;
 
-/// The settings in the data directory, with which the agent starts again without an introduction.
+/// The file with the settings from the servers. With it, the agent can restart without an introduction token.
 const FILE: &str = "auto-config.json";
-/// The certificate in the data directory, with which the agent starts while no server answers.
+/// The file with the agent's last certificate and key, with which it can start while no server responds.
 const CERTIFICATE: &str = "auto-encrypt.pem";
-/// The random id by which servers recognize this machine when it repeats its enrolment.
+/// The file with the random ID by which servers recognize this machine when it repeats its enrolment.
 const MACHINE: &str = "auto-config-id";
 
 /// How long the start waits for a new certificate if the agent has an earlier one.
 const FIRST_CERTIFICATE_TIMEOUT: Duration = Duration::from_millis(300);
-/// How long the start waits for the servers to move an enrolled machine to another invitation.
+/// How long the start waits for the servers to accept a new invitation from a machine that is enrolled already.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why this machine cannot ask for its settings, or cannot use them. Failures of servers are retried instead.
@@ -101,7 +101,7 @@ async fn retry_until_success<T>(
             _ => retry.failed(&problem),
         };
 
-        // No port is open yet, so `doctor` can learn the reason only from the data directory.
+        // Save the problem as a condition: no port is open yet, so `lictor doctor` can only read the data directory.
         if problem != saved
             && let Some(dir) = config.data_dir.clone()
         {
@@ -122,7 +122,7 @@ pub(crate) async fn settings(config: &Resolved, introduction: &Introduction) -> 
             let moved = move_to_invitation(config, introduction, &saved).await;
             return Ok(with_local_settings(moved.unwrap_or(saved), introduction));
         }
-        // The servers know whether a stored invitation may give this machine its settings again.
+        // Enrol again: the servers have a record of this invitation, and decide whether it may be reused.
         Err(AutoConfigError::Damaged { path })
             if InvitationKind::of(introduction.token.reveal()).is_some_and(InvitationKind::is_stored) =>
         {
@@ -137,15 +137,15 @@ pub(crate) async fn settings(config: &Resolved, introduction: &Introduction) -> 
     let received =
         retry_until_success("waiting for settings from the servers", config, async || request.send().await).await;
     if let Some(file) = &file {
-        // The keys of an earlier enrolment would take precedence over the new one.
+        // Saved gossip keys of an earlier enrolment would take precedence over the key just received.
         keyring::discard_outdated(config, received.gossip_key().unwrap_or_default());
         write(file, &received.to_json())?;
     }
     Ok(with_local_settings(received, introduction))
 }
 
-/// Presents a group's invitation that has not issued the `saved` settings, so that its revocation reaches this machine.
-/// `None` if the agent starts with what it has.
+/// Enrols again if the configured group invitation is not the one that issued the `saved` settings, so that revoking it
+/// affects this machine. Returns the new settings; `None` if the saved ones stay in use.
 async fn move_to_invitation(
     config: &Resolved,
     introduction: &Introduction,
@@ -188,7 +188,7 @@ fn read_settings(path: &Path) -> Result<Option<EnrolledSettings>, AutoConfigErro
 
 /// Changes the saved settings of a running agent. A failure is logged.
 fn edit_settings(config: &Resolved, edit: impl FnOnce(&mut EnrolledSettings)) {
-    // Two tasks edit them.
+    // Two tasks edit the settings file.
     static EDITING: Mutex<()> = Mutex::new(());
     let Some(path) = config.data_dir.as_ref().map(|dir| dir.join(FILE)) else { return };
     let _editing = lock(&EDITING);
@@ -254,8 +254,8 @@ pub fn saved_settings(config: &Resolved) -> Option<String> {
     (!is_superseded(&saved, config, introduction)).then(|| with_local_settings(saved, introduction))
 }
 
-/// The files of an enrolment, without which the agent waits for a new one at its start. None if the directory's agent
-/// has not used this invitation: a flag may have given the invited agent another directory.
+/// The files in `data_dir` whose removal makes the agent enrol again at its next start. Empty if that directory's agent
+/// has not used the invitation `token`: a flag may have given the invited agent another directory.
 pub fn enrolment_files(data_dir: &Path, token: &str) -> Vec<PathBuf> {
     match read_settings(&data_dir.join(FILE)) {
         Ok(Some(saved)) if saved.has_used(token) => vec![data_dir.join(CERTIFICATE), data_dir.join(FILE)],
@@ -263,7 +263,7 @@ pub fn enrolment_files(data_dir: &Path, token: &str) -> Vec<PathBuf> {
     }
 }
 
-/// Saved before the first request, whose response may be lost.
+/// Loads or generates this machine's enrolment ID. It is saved before the first request, whose response may be lost.
 fn machine_id(data_dir: Option<&Path>) -> Result<Uuid, AutoConfigError> {
     let file = data_dir.map(|dir| dir.join(MACHINE));
     if let Some(id) = file.as_ref().and_then(|file| std::fs::read_to_string(file).ok()?.trim().parse().ok()) {
@@ -311,7 +311,7 @@ pub(crate) async fn certificate(client: &Client, tls: &Tls, facts: &Arc<Facts>, 
             if found.is_port_uncertain { "; if the servers have another ports.server, set it here too" } else { "" };
         match obtain(&certificate, facts, found.addresses, tokens.for_agent()).await {
             Err(failures) if failures.is_token_refused() && certificate.invitation.is_usable() => {
-                // Servers then refuse the agent as revoked, and not as a stranger.
+                // Present the old certificate, so that servers refuse the agent as revoked rather than as unknown.
                 use_stored_certificate(tls, config);
                 client.hello_failed.notify_one();
                 Ok(())
@@ -328,7 +328,7 @@ pub(crate) async fn certificate(client: &Client, tls: &Tls, facts: &Arc<Facts>, 
         () = retry_until_success("waiting for a certificate from the servers", config, request) => {}
         true = stored => {
             tracing::info!("the agent starts with its last certificate, since no server has issued a new one yet");
-            // The configured names or the CA may have changed since.
+            // Trigger a renewal: the configured names or the CA may have changed since the certificate was issued.
             client.hello_failed.notify_one();
         }
     }

@@ -1,4 +1,4 @@
-//! Ends the intervals of the metrics.
+//! Closes each ten-second interval of the metrics.
 
 use crate::handle::Handle;
 use crate::os::clock;

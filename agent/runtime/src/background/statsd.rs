@@ -110,14 +110,14 @@ pub(crate) async fn run(handle: Arc<Handle>) {
         let measured = Arc::clone(&handle);
         let telemetry = handle.telemetry.load_full();
         let report = move || measured.survey(|context| measured.meter.unsent(context));
-        // Gauges of a large catalog take a while.
+        // Use a blocking thread: computing the gauges of a large catalog is slow.
         let Ok(mut report) = tokio::task::spawn_blocking(report).await else { return };
         reset_ended_conditions(&mut report, &mut conditions);
 
         for sink in &mut sinks {
             let sent = tokio::time::timeout(TIMEOUT, sink.send(&report, &telemetry)).await;
             if let Err(error) = sent.unwrap_or_else(|_late| Err(io::ErrorKind::TimedOut.into())) {
-                // A receiver over UDP that is absent refuses about every second packet.
+                // Limit the warnings by time: if a UDP receiver is down, only about every second send fails.
                 if last_warning.is_none_or(|last_warning| clock::now().since(last_warning) >= WARNING_INTERVAL) {
                     last_warning = Some(clock::now());
                     tracing::warn!("metrics cannot be sent to {}; retrying: {error}", sink.address());
@@ -127,8 +127,8 @@ pub(crate) async fn run(handle: Arc<Handle>) {
     }
 }
 
-/// statsd repeats a gauge's last value, so a condition of the `previous` report that has ended gets 0. Other gauges end when
-/// they are unknown, where 0 would be wrong.
+/// Adds a gauge of 0 for each condition in `previous` that has ended, since statsd repeats a gauge's last value. Other
+/// gauges disappear only when their value is unknown, where 0 would be wrong.
 fn reset_ended_conditions(report: &mut Report, previous: &mut Vec<Row<f64>>) {
     let active = Vec::from_iter(report.gauges.iter().filter(|row| row.name == CONDITION_GAUGE).cloned());
     let ended = previous.drain(..).filter(|row| !active.contains(row));
@@ -152,7 +152,7 @@ fn lines(report: &Report, telemetry: &Telemetry, tags: Option<&[String]>) -> Vec
     lines
 }
 
-/// The extremes, and the mean of all others.
+/// A timer as statsd values: its minimum, its maximum, and the mean of the other samples with a sample rate.
 fn durations(sample: &Sample) -> Vec<String> {
     let Sample { count, sum, min, max, .. } = *sample;
     let mut values = vec![format!("{min}|ms")];

@@ -12,7 +12,7 @@ use lictor_config::{Introduction, Resolved};
 use lictor_dispatch::tasks::reenrol::{AgentInvitation, SettingsChange};
 use std::net::SocketAddr;
 
-/// The request that presents an introduction.
+/// Builds the request for settings, with the introduction token from the configuration or from its file.
 pub(super) fn request(config: &Resolved, introduction: &Introduction) -> Result<SettingsRequest, AutoConfigError> {
     let token = match &introduction.token_file {
         Some(path) if introduction.token.reveal().is_empty() => {
@@ -29,7 +29,7 @@ pub(super) fn request(config: &Resolved, introduction: &Introduction) -> Result<
     })
 }
 
-/// Whether the servers may list the machine under another invitation of its group.
+/// Whether `request` presents a group invitation other than the one that issued `settings`.
 pub(super) fn is_move_due(settings: &EnrolledSettings, request: &SettingsRequest) -> bool {
     matches!(InvitationKind::of(&request.token), Some(InvitationKind::Group(_)))
         && !settings.is_issued_by(&request.token)
@@ -67,13 +67,13 @@ pub(super) fn renames(settings: &EnrolledSettings, request: &SettingsRequest) ->
 pub(super) struct ConfiguredInvitation<'a> {
     client: &'a Client,
     config: &'a Resolved,
-    /// `None` if the agent has no introduction, or one that is no invitation.
+    /// The request that presents the invitation. `None` if there is no introduction token, or it is not an invitation.
     request: Option<SettingsRequest>,
 }
 
 impl<'a> ConfiguredInvitation<'a> {
     pub(super) fn new(client: &'a Client, config: &'a Resolved) -> Self {
-        // The token's file may be removed after the enrolment.
+        // An unreadable token file is no error: it may have been removed after the enrolment.
         let request =
             config.auto_config.introduction.as_ref().and_then(|introduction| request(config, introduction).ok());
         Self { client, config, request: request.filter(|request| InvitationKind::of(&request.token).is_some()) }
@@ -87,7 +87,7 @@ impl<'a> ConfiguredInvitation<'a> {
         read_settings(&self.config.data_dir.as_ref()?.join(FILE)).ok()?
     }
 
-    /// Called when the agent's token has worked, so that a spare invitation cannot undo a later revocation.
+    /// Marks the invitation as used once the agent's token has worked, so that it cannot undo a later revocation.
     pub(super) fn mark_used(&self) {
         if let Some(request) = &self.request {
             edit_settings(self.config, |settings| settings.record_use(request));
@@ -105,7 +105,7 @@ impl AgentInvitation for ConfiguredInvitation<'_> {
 
     async fn servers(&self) -> Vec<SocketAddr> {
         let Some(introduction) = &self.config.auto_config.introduction else { return Vec::new() };
-        // The task that joins gossip looks up the same names, and logs a failure.
+        // Ignore a failure: the gossip join task looks up the same names, and logs it.
         resolve(&introduction.servers, self.config.ports.server).await.unwrap_or_default()
     }
 

@@ -1,4 +1,4 @@
-//! Runs `tasks/refresh.rs` with the agent's connections and its data directory.
+//! Fetches the current gossip keys and CAs from the servers (`tasks/refresh.rs`), and saves the CAs.
 
 use super::find_servers;
 use super::invitation::ConfiguredInvitation;
@@ -22,20 +22,20 @@ pub(crate) async fn run(dispatcher: Arc<Dispatcher>, replaced_key: Option<Key>) 
 struct Refresher<'a> {
     dispatcher: &'a Dispatcher,
     mdns: MdnsDiscovery,
-    /// Other agents have their `ca_file` from the operator, who may want it to differ from the servers'.
+    /// Only an invited agent adopts the servers' CAs. For others, the operator may want `ca_file` to differ.
     is_invited: bool,
     replaced_key: Option<Key>,
 }
 
 impl RefreshClient for Refresher<'_> {
     async fn configured_servers(&self) -> Vec<SocketAddr> {
-        // The task that joins gossip looks up the same names, and logs a failure.
+        // Ignore a failure: the gossip join task looks up the same names, and logs it.
         find_servers(&self.dispatcher.handle.facts, &self.mdns).await.map(|found| found.addresses).unwrap_or_default()
     }
 
     async fn refresh(&self, server: SocketAddr, request: &RefreshRequest) -> Result<RefreshResponse, Failed> {
         let mut response = self.dispatcher.client.refresh(server, request).await?;
-        // The operator is changing the key by restarting one agent after another.
+        // Ignore the old key from servers while the operator changes `encrypt` by a rolling restart.
         if response.keys.first() == self.replaced_key.as_ref() {
             response.keys.clear();
         }
