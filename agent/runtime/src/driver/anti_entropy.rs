@@ -23,7 +23,7 @@ pub(crate) fn push(dispatcher: &Arc<Dispatcher>, ticket: SyncTicket, command: Co
     });
 }
 
-/// Reads this node's rows.
+/// Reads this node's services and checks from the catalog.
 pub(crate) fn fetch(dispatcher: &Arc<Dispatcher>, ticket: SyncTicket, known: Option<u64>) {
     let host = Arc::clone(dispatcher);
     task::spawn(async move {

@@ -1,4 +1,4 @@
-//! Names the caller of a request for the audit log, and ends the request when the log closes.
+//! Identifies the caller of a request for the audit log, and cancels the request if that log closes.
 
 use super::dispatch::Dispatcher;
 use crate::os::task;
@@ -18,29 +18,29 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 
-/// Bounds the lines that wait for a server to name their token.
+/// Limits the concurrent token lookups at servers that audit lines wait for.
 static LOOKUPS: Semaphore = Semaphore::const_new(1024);
-/// How long a line waits for that once the agent stops.
+/// How long an audit line still waits for its token lookup once the agent is stopping.
 const LAST_LOOKUP_TIME: Duration = Duration::from_secs(1);
 
 const STOPPING: &str = "the agent is stopping";
 
-/// Written when it is dropped: also if the client has gone before the response.
+/// The audit line of a request in progress. It is written on drop, so also if the client disconnects early.
 pub(crate) struct AuditRecord {
     host: Arc<Dispatcher>,
     line: Line,
-    /// The secret of a token that was not known at the start. The request may wait for a leader that knows it.
+    /// The token's secret, if this agent could not resolve it when the request began. The leader may know it.
     unresolved: Option<String>,
-    /// Whether another server may know that token, and has not been asked yet.
+    /// Whether the unresolved token is still to be looked up at a server.
     needs_lookup: bool,
-    /// Runs beside the request, since the token may be deleted right after the response.
+    /// A token lookup that runs concurrently with the request, since the token may be deleted right after the response.
     early_lookup: Option<JoinHandle<Option<Arc<Caller>>>>,
     only_reads: bool,
     closing: watch::Receiver<bool>,
 }
 
 impl AuditRecord {
-    /// Boxed, so that it does not make every waiting query larger.
+    /// Starts the record of a request. It is boxed, so that it does not enlarge the future of every blocking query.
     pub(super) async fn begin(host: &Arc<Dispatcher>, audit: &Audit, call: &Call, mut line: Line) -> Box<Self> {
         let secret = host.resolver().secret_for(call.secret());
         let caller = if audit.is_synchronous() {
@@ -70,7 +70,7 @@ impl AuditRecord {
         })
     }
 
-    /// Awaits the execution of the request. An error is the response if the agent stops, after which no line could be written.
+    /// Awaits `execution`. If the audit log closes first, returns the error response to send instead.
     pub(crate) async fn unless_closing<T>(&mut self, execution: Pin<&mut impl Future<Output = T>>) -> Result<T, Reply> {
         let has_no_effect = *self.closing.borrow() || self.only_reads;
         tokio::select! {
@@ -83,7 +83,7 @@ impl AuditRecord {
 
     pub(crate) async fn finish(mut self: Box<Self>, reply: &Reply) {
         self.line.record(reply);
-        // A refused token stays unknown even if it has arrived since.
+        // If the token was refused as unknown, log it as unknown, even if it has been replicated here since.
         if is_unknown_token(reply) {
             self.unresolved = None;
         }
@@ -114,7 +114,7 @@ impl AuditRecord {
     }
 }
 
-/// Also fills the agent's cache, so that the further requests of this token need no lookup.
+/// Resolves a token in the background. This fills the token cache, so that its later requests need no lookup.
 fn start_lookup(host: &Arc<Dispatcher>, secret: &str) -> Option<JoinHandle<Option<Arc<Caller>>>> {
     let permit = LOOKUPS.try_acquire().ok()?;
     let host = Arc::clone(host);
@@ -125,7 +125,7 @@ fn start_lookup(host: &Arc<Dispatcher>, secret: &str) -> Option<JoinHandle<Optio
     }))
 }
 
-/// Gives a lookup up in time for its line to be written before the agent stops.
+/// Awaits `lookup`, but abandons it soon after the audit log begins to close, so that its line is still written.
 async fn until_stop(mut closing: watch::Receiver<bool>, lookup: impl Future<Output = ()>) {
     let mut lookup = pin!(lookup);
     tokio::select! {

@@ -12,9 +12,9 @@ use std::time::Duration;
 
 /// A turn that takes longer is counted and logged, because it delays every client and peer.
 const SLOW_TURN: Duration = Duration::from_millis(5);
-/// The agent learns of changes of the wall clock that are larger than this, in ms.
+/// The state machine is notified if the wall clock shifts by more than this against the monotonic clock, in ms.
 const DRIFT_MAX_MS: u64 = 1000;
-/// How often a server learns the CPU time of its turns.
+/// How often this thread's CPU time is reported to a server's state machine.
 const WORK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Runs until the mailbox is closed.

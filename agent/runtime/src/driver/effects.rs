@@ -1,5 +1,5 @@
-//! Carries out effects, in order. Nothing here decides anything, and nothing blocks but the rare writes of small files. Its
-//! thread must be inside a tokio runtime, on which the tasks are spawned.
+//! Carries out the state machine's effects, in order. It makes no decisions, and blocks only for rare writes of small
+//! files. Its thread must be inside a tokio runtime, on which the tasks are spawned.
 
 use super::anti_entropy;
 use super::dispatch::Dispatcher;
@@ -39,9 +39,9 @@ use std::sync::mpsc::Sender;
 use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
 
-/// Timeout for sending a report on the replica. By then, a later report has replaced it.
+/// Timeout for sending a `ReplicaReport` to another server. By then, a newer report has superseded it.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
-/// A full sample of the members is chosen anew for one in so many local views.
+/// Once the list of persisted peers is full, only one in this many local views may update it.
 const PEERS_REFRESH_VIEWS: u64 = 61;
 
 /// Everything that an agent's effects need.
@@ -107,7 +107,7 @@ impl EffectRunner {
             Effect::Lineage(lineage) => self.set_cluster(lineage),
             Effect::KeepHistory(history) => {
                 *self.dispatcher.state.servers().history() = history;
-                // The history is persisted with the peers, so their next list must count as changed.
+                // The history is in the peers file. Clearing the list makes the next `persist_peers` write that file.
                 self.peers.clear();
             }
             Effect::KeepHold(level) => self.persist("the hold of the upgrade", None, |dir| hold::write(dir, level)),
@@ -120,11 +120,11 @@ impl EffectRunner {
                 }
             }
             Effect::Retire(store) => {
-                // Freeing a large catalog takes long.
+                // Drop the store on a blocking thread, since freeing a large catalog is slow.
                 tokio::task::spawn_blocking(move || drop(store));
             }
             Effect::SaveReplaced(replaced) => self.dispatcher.save_replaced(*replaced),
-            // An alias of another node reads the catalog, which the prober cannot.
+            // An alias check of another node reads the catalog, which the prober cannot.
             Effect::Probe { run, probe: Probe::Alias { node, service, token } } => {
                 let dispatcher = Arc::clone(&self.dispatcher);
                 task::spawn(async move {
@@ -181,7 +181,7 @@ impl EffectRunner {
         if join::set_cluster(&*self.dispatcher, lineage) && !self.handle.facts.config.server {
             self.client.disconnect();
         }
-        // The cluster is persisted with the peers, so their next list must count as changed.
+        // The cluster is in the peers file. Clearing the list makes the next `persist_peers` write that file.
         self.peers.clear();
     }
 
@@ -210,7 +210,7 @@ impl EffectRunner {
     fn run_list_job(&self, job: ListJob) {
         let handle = Arc::clone(&self.handle);
         tokio::task::spawn_blocking(move || {
-            // Unlike gossip's lane, this one is never full, and gossip counts its jobs.
+            // Gossip counts its jobs, so the result must arrive. Unlike gossip's lane, the disk's is never full.
             let _ = handle.mailbox.push(Lane::Disk, Event::ListJobFinished(Box::new(job.run())));
         });
     }
@@ -219,7 +219,7 @@ impl EffectRunner {
         task::spawn(claims::confirm(claim, Arc::clone(&self.client), Arc::clone(&self.handle)));
     }
 
-    /// The hub first: a client that has seen the new view must find the hub at least as new.
+    /// Publishes a view, first to the hub: a client that has read it must not then wait on an older one there.
     fn publish(&self, view: Arc<View>, touched: lictor_catalog::Touched) {
         let replaced = touched.all;
         self.hub.published(Arc::clone(&view), touched);
@@ -250,7 +250,7 @@ impl EffectRunner {
     fn publish_local(&mut self, local: Arc<LocalView>) {
         let before = self.handle.local.load_full();
         let members_changed = !Arc::ptr_eq(&before.members, &local.members);
-        // In a long list, other members than the servers are only a sample, which need not follow each change.
+        // A full list of peers has the servers and a sample of the other members, which need not follow each change.
         let is_sample_complete = self.peers.len() >= join::PEERS_MAX;
         if members_changed && (!is_sample_complete || local.version.is_multiple_of(PEERS_REFRESH_VIEWS)) {
             self.persist_peers(&local);

@@ -1,4 +1,4 @@
-//! The thread that owns the hub, and the handle to it.
+//! The thread that runs the hub, where blocking queries wait for changes, and the handle to that thread.
 
 use crate::handle::Handle;
 use crate::limits::budget::Budget;
@@ -27,19 +27,19 @@ type ResultSender = oneshot::Sender<Result<Found, Full>>;
 enum Message {
     Wait(Waiter, ResultSender),
     Cancel(WaitId),
-    /// A newer view, and when it came.
+    /// A newer view, what has changed in it, and when it was published.
     Published(Arc<View>, Touched, Instant),
     Local(Arc<LocalView>),
     Evaluated(Box<Evaluated>),
     Stop,
 }
 
-/// Lets the thread sleep through views that are only more recent, of which an idle server publishes ten a second.
+/// Passes views with unchanged content to the hub's thread without waking it. An idle server publishes ten a second.
 #[derive(Debug, Default)]
 struct Renewals {
     /// The view of the last message that the thread has handled.
     handled: ArcSwapOption<View>,
-    /// A later one with the same content, which the thread takes when it wakes.
+    /// A later view with the same content as `handled`, which the thread takes when it next wakes.
     pending: ArcSwapOption<View>,
 }
 
@@ -49,7 +49,7 @@ pub struct Hub {
     messages: mpsc::Sender<Message>,
     renewals: Arc<Renewals>,
     ids: AtomicU64,
-    /// Unparked for messages that must not wait for the end of a [`IDLE_DELAY`].
+    /// The hub's thread, which is unparked for messages that must not wait for the end of an [`IDLE_DELAY`].
     thread: Thread,
 }
 
@@ -60,7 +60,7 @@ impl Hub {
     /// If the thread cannot be created.
     pub(crate) fn start(datacenter: String, handle: Arc<Handle>) -> std::io::Result<Arc<Self>> {
         let (messages, received) = mpsc::channel();
-        // Later views are passed on only if they differ, and this one already has the registrations from disk.
+        // Send the first local view, which has the registrations from disk: later ones are sent only if they differ.
         let _ = messages.send(Message::Local(handle.local.load_full()));
 
         let runtime = tokio::runtime::Handle::try_current().ok();
@@ -101,7 +101,7 @@ impl Hub {
         let has_same_content =
             |handled: &Arc<View>| handled.applied == view.applied && !leadership_differs(handled, &view);
         let is_renewal = !touched.all && self.renewals.handled.load().as_ref().is_some_and(has_same_content);
-        // An outdated view makes the hub release its waiters.
+        // An outdated view must wake the thread, since the hub then releases its waiting reads.
         if is_renewal && touched.watches.is_empty() && !view.is_outdated(now) {
             self.renewals.pending.store(Some(view));
         } else {
@@ -120,14 +120,14 @@ impl Hub {
     }
 }
 
-/// The thread holds a sender itself, so its queue does not close.
+/// Stops the thread explicitly: it holds a sender itself, so its queue never closes.
 impl Drop for Hub {
     fn drop(&mut self) {
         self.stop();
     }
 }
 
-/// Runs large evaluations. The hub limits their number.
+/// Evaluates large reads for the hub on blocking threads. The hub limits how many run at once.
 struct Workers {
     runtime: tokio::runtime::Handle,
     read_budget: Budget,
@@ -220,7 +220,7 @@ fn run(
     loop {
         let timeout = hub.deadline().map_or(Duration::from_secs(60), |deadline| deadline.since(clock::now()));
         let message = inbox.take(timeout);
-        // After a view, the inbox has looked ahead: whatever is sent later unparks this thread.
+        // After a view, the inbox has looked ahead. If it found nothing, parking is safe: urgent messages unpark.
         let is_drained = matches!(message, Ok(Message::Published(..))) && inbox.next.is_none();
         let was_idle = waiters.is_empty();
 

@@ -8,10 +8,10 @@ use std::sync::{Arc, Mutex};
 
 /// Maximum number of open streams of one agent.
 const STREAMS_MAX: usize = 256;
-/// Maximum number of feeds that are kept for disconnected clients, and of their rows in total.
+/// Maximum number of feeds (the resumable state of a stream) kept for disconnected clients, and of all their rows.
 const RESUMABLE_MAX: usize = 64;
 const RESUMABLE_ROWS_MAX: usize = 1 << 20;
-/// Maximum total size of their watches in bytes.
+/// Maximum total size of the watches in resumable feeds, in bytes.
 const RESUMABLE_BYTES_MAX: usize = 8 << 20;
 
 /// Too many streams are open already.
@@ -19,7 +19,7 @@ const RESUMABLE_BYTES_MAX: usize = 8 << 20;
 #[error("{STREAMS_MAX} streams are open at this agent already; end one of them, or watch more on one stream")]
 pub struct TooManyStreams;
 
-/// A feed; `None` after another stream has taken it over.
+/// The feed of an open stream; `None` after another stream has taken it over.
 pub(crate) type Slot = Arc<Mutex<Option<Feed>>>;
 
 /// All streams of one agent.
@@ -34,7 +34,7 @@ struct Inner {
 }
 
 impl WatchStreams {
-    /// The feed for a new stream: the one that its client was disconnected from, if it can be resumed.
+    /// Registers a new stream. It resumes the feed from which its client was disconnected, or else gets a new one.
     pub(crate) fn register(&self, stream: u64, subscription: Subscription) -> Result<Slot, TooManyStreams> {
         let mut inner = lock(&self.0);
         if inner.open.len() >= STREAMS_MAX {
@@ -51,7 +51,7 @@ impl WatchStreams {
         Ok(slot)
     }
 
-    /// The stream's body is gone; its feed stays for a while.
+    /// Removes a closed stream, and keeps its feed for a while, so that the client can resume it.
     pub(crate) fn unregister(&self, slot: &Slot) {
         let mut inner = lock(&self.0);
         inner.open.retain(|(_, other)| !Arc::ptr_eq(other, slot));

@@ -1,6 +1,7 @@
 //! The events that the state machine's thread has taken from its mailbox, and which of them fit into a turn.
 //!
-//! A turn sends nothing before its end, so it has a budget of time. The next one begins with the most urgent lane again.
+//! A turn is one batch of events. Its effects are carried out only at its end, so its duration is limited. Each turn
+//! begins with the most urgent lane (a queue of the mailbox).
 
 use lictor_base::time::Instant;
 use lictor_core::event::{Event, LANES};
@@ -21,7 +22,7 @@ pub(crate) struct Backlog {
 }
 
 impl Backlog {
-    /// When the event arrived that has waited longest.
+    /// The arrival time of the oldest event.
     pub(crate) fn oldest(&self) -> Option<Instant> {
         self.queues.iter().filter_map(|queue| Some(queue.front()?.0)).min()
     }

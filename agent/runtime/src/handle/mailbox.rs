@@ -29,12 +29,12 @@ struct Lanes {
     closed: bool,
 }
 
-/// Many writers, one reader.
+/// The event queue of the state machine, with many writers and one reader.
 #[derive(Debug, Default)]
 pub struct Mailbox {
     lanes: Mutex<Lanes>,
     not_empty: Condvar,
-    /// For a reader that is a task.
+    /// Wakes a reader that is an async task instead of a thread.
     #[cfg(feature = "light")]
     pub(crate) pushed: tokio::sync::Notify,
 }
@@ -53,7 +53,7 @@ impl Mailbox {
             return Err(Full);
         }
 
-        // Otherwise the reader has been woken already, and this would be another system call.
+        // Only an empty queue needs a wake-up. Otherwise the reader has had one, and another would cost a system call.
         let is_first = queue.is_empty();
         queue.push_back((now, event));
         drop(lanes);
@@ -66,7 +66,7 @@ impl Mailbox {
         Ok(())
     }
 
-    /// As [`Self::fill`], for a reader that leaves no events over.
+    /// As [`Self::fill`], but appends all events to `turn`, for a reader that keeps no backlog.
     #[cfg(any(test, feature = "light"))]
     pub(crate) fn take(&self, timeout: Duration, turn: &mut Vec<Event>) -> bool {
         let mut backlog = Backlog::default();

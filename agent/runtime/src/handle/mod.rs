@@ -58,11 +58,11 @@ pub struct Handle {
     pub(crate) stopping: watch::Sender<()>,
     /// Has a receiver for each write and each forwarded request that a stop waits for.
     pub(crate) in_flight: watch::Sender<()>,
-    /// Has a receiver for each save of a replaced state. Until that is done, only the log can bring that state back.
+    /// Has a receiver while the state that a restore replaced is being saved. The log must not be compacted meanwhile.
     pub(crate) compaction_holds: watch::Sender<()>,
-    /// Set by a leave if `rejoin_after_leave` is false. Locked while the peers are written, so that no write undoes that.
+    /// Set by a leave if `rejoin_after_leave` is false. Locked during writes of the peers file, so none refills it.
     pub(crate) has_forgotten_peers: Mutex<bool>,
-    /// The file that the local writer still fails to write, and why.
+    /// A file in the data directory that still cannot be written, with the cause.
     pub(crate) write_failure: ArcSwapOption<String>,
     tickets: AtomicU64,
     waiting: Mutex<Waiters>,
@@ -112,8 +112,8 @@ impl Handle {
         lock(&self.waiting)
     }
 
-    /// Publishes a local view, unless readers have a newer one. Both the state machine's thread and the hub's call it, the latter
-    /// before it responds from that view: the client's next read must not show an older one.
+    /// Publishes a local view, unless a newer one is published already. The state machine's thread calls it, and so
+    /// does the hub's before it responds from that view: the client's next read must not show an older one.
     pub(crate) fn show_local(&self, local: &Arc<LocalView>) {
         self.local.rcu(|current| Arc::clone(if current.version < local.version { local } else { current }));
     }

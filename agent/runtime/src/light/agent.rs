@@ -41,7 +41,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
-/// The parts that all agents share. A client agent does not use its hub without clients that wait.
+/// What all light agents share. One hub is enough, since none of them serves blocking queries.
 pub(super) struct Shared {
     hub: Arc<Hub>,
     monitor: Arc<Monitor>,
@@ -189,7 +189,7 @@ fn carry_out(effect: Effect, dispatcher: &Arc<Dispatcher>) {
         Effect::PublishLocal(local) => handle.show_local(&local),
         Effect::ServersChanged => handle.leadership.send_modify(|changes| *changes += 1),
         Effect::Answer { ticket, answer } => handle.answer(ticket, answer),
-        // Gossip, files and probes.
+        // Light agents ignore the effects for gossip, files and probes.
         _ => {}
     }
 }

@@ -26,21 +26,21 @@ pub struct Fleet {
     config: Resolved,
     shared: Shared,
     responder: Responder,
-    /// The agents, by their numbers, and the servers.
+    /// The light agents as gossip members, indexed by their numbers.
     agents: Vec<Member>,
     servers: Vec<Member>,
     members: Arc<[Member]>,
 }
 
 impl Fleet {
-    /// `config` is that of a client agent, in HCL. The responder listens on its gossip address.
+    /// Prepares `count` agents from a client agent's `config` in HCL, and responds to gossip at its address.
     pub async fn new(config: &str, count: usize, servers: Vec<Member>) -> Result<Self, Error> {
         let config = lictor_config::of(config);
         let lineage =
             servers.iter().find_map(|server| ServerTags::of(server)?.cluster).map(Lineage::of).ok_or("no cluster")?;
 
         let address = SocketAddr::new(config.addresses.advertise, config.ports.serf_lan);
-        // The agents read no tags of each other, and equal ones keep their passes over the list short.
+        // The agents ignore each other's tags. Sharing one value makes their scans of the member list faster.
         let tags = Arc::default();
         let member = |number| Member {
             id: Uuid::from_u128((number as u128 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835)),
@@ -95,7 +95,7 @@ impl Fleet {
         Ok(agent)
     }
 
-    /// Tells the live servers that one agent, or each, is a member.
+    /// Announces the agent `number` to the live servers as a member, or all agents if that is `None`.
     pub async fn announce(&self, number: Option<usize>) -> Result<(), Error> {
         if !self.config.gossips {
             return Ok(());

@@ -15,7 +15,7 @@ use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
-/// How often an announcement is sent to a server that is busy with lists, and the delay between two attempts.
+/// Maximum number of attempts to announce members to a server that is too busy to merge member lists.
 const ATTEMPTS_MAX: u32 = 100;
 const RETRY_DELAY: Duration = Duration::from_millis(300);
 

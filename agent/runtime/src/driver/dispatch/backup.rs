@@ -29,7 +29,7 @@ pub(super) const BACKUPS_MAX: usize = 4;
 const BRIDGED: &str = "Consul still has the keys, tokens and config entries, and the copy here is outdated: run `consul snapshot \
                        save` until the migration is finished";
 
-/// The start of an archive, or the reason for a refusal, which may be the text of another server.
+/// A backup's metadata and streamed archive, or the reason for a refusal, which may come from another server.
 type SaveResult = Result<(Saved, ChannelBody), String>;
 
 impl Dispatcher {
@@ -57,7 +57,7 @@ impl Dispatcher {
         }
     }
 
-    /// The catalog of another datacenter as an archive. `token` is that of the client, after this agent's default.
+    /// Requests a backup of another datacenter. `token` is the client's, or else this agent's default token.
     pub(crate) async fn save_remote(
         &self,
         datacenter: &str,
@@ -140,7 +140,7 @@ impl Dispatcher {
         let target = match Target::of(self, forward::place_read(consistency, &view), hops) {
             Ok(Target::Here) => {
                 return match consistent_view(self, view, consistency, deadline).await {
-                    // The agent that was called may know no tokens, or only cached ones.
+                    // `save_view` checks the token here: the forwarding agent may have no tokens, or only cached ones.
                     Ok(view) => Attempt::Done(self.save_view(view, consistency, token)),
                     Err(reason) => Attempt::Unserved(reason),
                 };
@@ -168,7 +168,7 @@ impl Dispatcher {
         Ok(self.count_rpc(self.client.save(server, &request, token).await)??)
     }
 
-    /// `None` without a data directory or a cluster.
+    /// This server's own backups. `None` without a data directory or a cluster ID.
     pub(crate) fn own_backups(&self) -> Option<ServerBackups> {
         Some(ServerBackups::new(self.facts().config.data_dir.as_ref()?, self.client.cluster()?))
     }
@@ -183,7 +183,7 @@ impl Dispatcher {
     }
 }
 
-/// Any other reason is the denial of a token.
+/// The response to a refused backup: 500 while Consul still has the data, and otherwise 403 for a denied token.
 fn refusal(reason: String) -> Reply {
     Reply::text(if reason == BRIDGED { 500 } else { 403 }, reason)
 }

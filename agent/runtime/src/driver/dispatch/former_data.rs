@@ -1,7 +1,7 @@
 //! Saves the data that a restore replaces, in a server's data directory.
 //!
-//! The server that restores saves its state first, and refuses the restore if it cannot. A restore by edits spares the later
-//! writes. Any other replaces them too, so every server also saves the state directly before its commit.
+//! The server that restores saves its state first, and refuses the restore if it cannot. A restore that is applied as
+//! edits keeps later writes. Any other replaces them, so every server also saves the state just before its commit.
 
 use super::Dispatcher;
 use crate::os::clock;
@@ -22,7 +22,7 @@ use std::time::Duration;
 /// How long the response to a restore waits for the file with the replaced state.
 const SAVE_TIMEOUT: Duration = Duration::from_mins(5);
 
-/// The last restore whose replaced state this server has saved, and the result.
+/// The ID of the last restore whose replaced state this server has saved, with the saved file or the error.
 pub(super) type LastSave = Option<(u64, Result<PathBuf, Arc<SaveError>>)>;
 
 #[derive(Debug, thiserror::Error)]
@@ -34,7 +34,7 @@ pub(super) enum FormerDataError {
 }
 
 impl Dispatcher {
-    /// Returns the file; `None` without a data directory.
+    /// Saves `view` before a restore replaces it. Returns the file's path; `None` without a data directory.
     pub(super) async fn save_former_data(&self, view: Arc<View>) -> Result<Option<PathBuf>, FormerDataError> {
         let Some(backups) = self.own_backups() else { return Ok(None) };
         let source = self.backup_source();
@@ -55,7 +55,7 @@ impl Dispatcher {
         Ok(path.map(|path| (self.facts().node_name.to_string(), path.display().to_string())))
     }
 
-    /// Saves the state in the background, and holds the compaction of the log until then.
+    /// Saves the state that a restore has replaced, in the background. Log compaction is suspended meanwhile.
     pub(crate) fn save_replaced(self: &Arc<Self>, replaced: ReplacedState) {
         let hold = self.handle.compaction_holds.subscribe();
         let dispatcher = Arc::clone(self);
@@ -86,7 +86,7 @@ impl Dispatcher {
         let path = self.saved_path(tokio::time::timeout(SAVE_TIMEOUT, saved).await.ok().flatten())?;
 
         if path != earlier {
-            // A file that stays only takes space.
+            // Ignore a failure: the superseded file only wastes space.
             let _ = tokio::fs::remove_file(earlier).await;
         }
         Ok(path)

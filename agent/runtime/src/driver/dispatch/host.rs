@@ -169,7 +169,7 @@ impl Transport for Dispatcher {
     async fn exchange(&self, request: RpcRequest) -> Result<RpcResponse, RpcError> {
         let is_forwarded = matches!(request.path, "/call" | lictor_api::rpc::SUBMIT);
         let is_counted = is_forwarded || request.path == TokenLookup::PATH;
-        // A stop waits for these.
+        // While this receiver exists, a stopping server waits for the forwarded request.
         let _in_flight =
             (is_forwarded && request.to.kind != ConnectionKind::Blocking).then(|| self.handle.in_flight.subscribe());
         let result = self.client.exchange(request).await;
@@ -196,14 +196,14 @@ impl Transport for Dispatcher {
     }
 
     fn source_address(&self, destination: IpAddr) -> Option<IpAddr> {
-        // Any port will do.
+        // The port is irrelevant, since this only selects a route.
         dial::routed_source((destination, 1).into())
     }
 }
 
 impl Machine for Dispatcher {
     fn secret(&self) -> Uuid {
-        // It worked when the agent started, and does not begin to fail later.
+        // The system's random source worked when the agent started, and does not begin to fail later.
         datadir::random_uuid().expect("the system gives randomness")
     }
 
@@ -213,7 +213,7 @@ impl Machine for Dispatcher {
 
     fn reset_file(&self, last: Index) -> Option<Index> {
         let path = self.handle.facts.config.data_dir.as_ref()?.join("acl-bootstrap-reset");
-        // A small file, which is rarely there.
+        // Blocking in place is acceptable: the file is small, and rarely exists.
         tokio::task::block_in_place(|| {
             let index = std::fs::read_to_string(&path).ok()?.trim().parse().ok().map(Index)?;
             if index == last
@@ -254,7 +254,7 @@ impl Machine for Dispatcher {
             }
             Survey::Servers(report) => autopilot::report(&context, call, report),
             Survey::Host => {
-                // Files of /proc are usually quick, but that is not guaranteed.
+                // Use a blocking thread: reading `/proc` is usually quick, but that is not guaranteed.
                 let host = tokio::task::spawn_blocking(machine::host).await;
                 wire::reply(&context, call, &host.unwrap_or_default())
             }

@@ -52,7 +52,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
-/// Everything that a request may need.
+/// The entry point for requests, with all the state that they need.
 #[derive(Debug)]
 pub struct Dispatcher {
     pub handle: Arc<Handle>,
@@ -64,7 +64,7 @@ pub struct Dispatcher {
     /// Resolves tokens to callers, and holds the agent's own tokens.
     pub speakers: Arc<TokenResolver>,
     pub(crate) state: Arc<State>,
-    /// For tokens that are set over the API; `None` if they are not persisted.
+    /// The file for agent tokens that are set over the API; `None` if they are not persisted.
     tokens: Option<Mutex<TokenFile>>,
     pub(crate) audit: Option<Audit>,
     pub(crate) quota: AnonymousQuota,
@@ -108,7 +108,7 @@ impl Dispatcher {
 
     pub(crate) fn new(parts: DispatcherParts) -> Self {
         let DispatcherParts { state, handle, hub, client, monitor, rng, reloads, tokens, audit } = parts;
-        // These two exist before the state.
+        // The RPC client and the meter were created before `state`, so connect them to it now.
         state.gossip_keys.send_replace(client.keys());
         let _ = client.state.set(Arc::clone(&state));
         let _ = handle.meter.state.set(Arc::clone(&state));
@@ -193,7 +193,7 @@ impl Dispatcher {
     /// Serves a request from an HTTP listener, or from this agent itself.
     pub(crate) async fn serve(&self, mut call: Call) -> Reply {
         let start = clock::now();
-        // Without it, the reads of all sidecars can share a response.
+        // Remove `caller`, so that the same read from different sidecars can share one response.
         let claimed = call.params.remove("caller");
         let _read = self.dependencies.begin_read(&call, claimed.as_deref());
         let (reply, route) = dispatch::serve(self, &call).await;
@@ -204,7 +204,7 @@ impl Dispatcher {
         answer::finish(reply, &self.handle.facts)
     }
 
-    /// Serves a request at a shared port. Its caller is on another machine, so it shows no dependency of this node.
+    /// Serves a request at a shared port, whose clients are on other machines and so add no dependency of this node.
     pub(crate) async fn serve_shared(&self, mut call: Call) -> Reply {
         let start = clock::now();
         call.params.remove("caller");
@@ -257,7 +257,7 @@ impl Dispatcher {
                 report
             })
         };
-        // A server's gauges take a while with a large catalog.
+        // On a server, use a blocking thread: computing the gauges of a large catalog is slow.
         let is_server = self.handle.facts.config.server;
         if is_server { tokio::task::spawn_blocking(collect).await.ok() } else { Some(collect()) }
     }
@@ -275,7 +275,7 @@ impl Dispatcher {
         let facts = &self.handle.facts;
         let resolve = async {
             let names = if configured { join::discover(&names, facts, &self.mdns).await? } else { names };
-            // As in Consul, an address without a port gets this server's own.
+            // As in Consul, an address without a port gets this server's WAN port.
             join::resolve(&names, facts.config.ports.serf_wan.unwrap_or_default()).await
         };
         match resolve.await {
@@ -287,7 +287,7 @@ impl Dispatcher {
     /// Replaces one of the agent's own tokens. If anti-entropy uses it, writes that were denied are retried at once.
     async fn set_token(&self, which: AgentToken, secret: Secret, deadline: Instant) -> Answer {
         if let Some(file) = &self.tokens {
-            // A small file, which rarely changes.
+            // Blocking in place is acceptable: the file is small, and rarely changes.
             let stored = tokio::task::block_in_place(|| lock(file).store(which, &secret));
             if let Err(problem) = stored {
                 tracing::error!("{problem}");

@@ -22,10 +22,10 @@ use serde::Serialize;
 use std::error::Error;
 use std::sync::{Arc, Mutex};
 
-/// Says whether a restore was `whole`, or took only the `data`.
+/// The response header that says whether a restore took only the `data`, or the `whole` with its trust and nodes.
 const RESTORED: &str = "x-lictor-restored";
 
-/// The body of the response.
+/// The body of the response to a restore.
 #[derive(Serialize)]
 struct Response {
     #[serde(flatten)]
@@ -45,7 +45,7 @@ impl Dispatcher {
         reply.unwrap_or_else(|refusal| refusal)
     }
 
-    /// A plan needs the present state with every secret, so a client agent leaves it to a server.
+    /// Forwards a restore to a server: planning it needs the current state with all secrets, which client agents lack.
     async fn forward_restore(&self, body: Incoming, request: RestoreRequest) -> Result<Reply, Reply> {
         let _permit = self.backup_permit().ok_or_else(too_many_backups)?;
         let body = Mutex::new(Some(body));
@@ -71,7 +71,7 @@ impl Dispatcher {
         Ok(reply)
     }
 
-    /// On a server, for a caller that was authorized. The error is a response too.
+    /// Restores an archive on this server. The caller must be authorized already. `Err` is the response to a failure.
     pub(crate) async fn restore_here(
         self: &Arc<Self>,
         body: impl Body<Data = Bytes, Error: Into<BoxError> + Send> + Send + Unpin + 'static,
@@ -113,7 +113,7 @@ impl Dispatcher {
         Ok(reply)
     }
 
-    /// Adds the headers that report on the restore to `reply`.
+    /// Saves the current state, runs the restore, and adds the headers that report on both to `reply`.
     async fn save_and_restore(
         self: &Arc<Self>,
         plan: RestorePlan,
@@ -166,7 +166,7 @@ fn with_warnings(reply: Reply, warnings: &[String]) -> Reply {
     if warnings.is_empty() { reply } else { reply.with("x-lictor-warning", header(&warnings.join("; "))) }
 }
 
-/// A header cannot have control characters.
+/// Replaces control characters, which a header value cannot contain, by spaces.
 fn header(text: &str) -> String {
     text.replace(char::is_control, " ")
 }
