@@ -24,7 +24,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// `None` marks the end. A queue that closes without it was cut off.
+/// A piece of a body, or `None` for its end. If the queue closes before that, the body was truncated.
 pub(crate) type Chunk = io::Result<Option<Bytes>>;
 
 /// A body fed from a queue. If its source fails, it ends with an error, which closes the connection.
@@ -49,12 +49,12 @@ impl ChannelBody {
         Self { first: None, queue, _permit: None }
     }
 
-    /// A body of what comes through this queue.
+    /// A body that yields the chunks from `queue`.
     pub(crate) const fn fed(queue: Receiver<Chunk>) -> Self {
         Self { first: None, queue, _permit: None }
     }
 
-    /// A body of everything that follows the frames of another one.
+    /// A body that relays the bytes which `frames` has not consumed yet.
     pub(crate) fn relayed(mut frames: FrameReader<Incoming>) -> Self {
         let (sender, queue) = mpsc::channel(QUEUE);
         task::spawn(async move {
@@ -79,7 +79,7 @@ impl ChannelBody {
         Self { _permit: Some(permit), ..self }
     }
 
-    /// The same body with something in front.
+    /// The same body, preceded by `first`.
     #[must_use]
     pub(crate) fn after(self, first: Bytes) -> Self {
         Self { first: Some(first), ..self }
@@ -127,7 +127,7 @@ impl Write for Writer {
 }
 
 impl Writer {
-    /// A client that stops reading must not block a thread for ever.
+    /// Queues a chunk. It times out, so that a client that stops reading cannot block the thread for ever.
     fn send(&self, chunk: Chunk) -> io::Result<()> {
         match self.runtime.block_on(self.sender.send_timeout(chunk, IDLE_TIMEOUT)) {
             Ok(()) => Ok(()),

@@ -31,7 +31,7 @@ pub(crate) async fn read_into(
     body: impl Body<Data = Bytes>,
     max: usize,
 ) -> Result<Bytes, BodyError> {
-    // Copied as it arrives: a list of tiny frames would take many times their size.
+    // Copy each frame as it arrives: keeping many tiny frames would take many times their size in memory.
     let mut body = std::pin::pin!(body);
     while let Some(frame) = body.frame().await {
         let Ok(data) = frame.or(Err(BodyError::Broken))?.into_data() else { continue };

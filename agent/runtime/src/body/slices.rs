@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 /// Maximum size of a slice, in bytes.
 pub(crate) const SLICE_MAX: usize = 256 << 10;
 
-/// Two pieces, one after the other.
+/// A body of two buffers, which are sent one after the other in slices of at most `SLICE_MAX` bytes.
 #[derive(Debug, Default)]
 pub(crate) struct SlicedBody(pub(crate) [Bytes; 2]);
 

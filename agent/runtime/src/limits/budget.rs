@@ -8,7 +8,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 /// Maximum size of the responses in progress, in bytes. A larger one is served alone.
 const BYTES_MAX: u32 = 112 << 20;
-/// How long a finished response counts at most, so that a client that does not read cannot block the others.
+/// Maximum time that an unsent response holds its reservation, so that a client that does not read blocks no others.
 const HOLD_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug)]
@@ -35,7 +35,7 @@ impl Budget {
 }
 
 impl Reservation {
-    /// The same body, which holds its part of the reservation until its last clone is dropped.
+    /// Ties the reservation to `body`, which holds as much of it as its size until its last clone is dropped.
     pub(crate) fn cover(self, body: Bytes) -> Bytes {
         let Some(permit) = self.0.and_then(|mut all| all.split(body.len().min(all.num_permits()))) else { return body };
         let (alive, dropped) = oneshot::channel();
@@ -49,7 +49,7 @@ impl Reservation {
 
 struct CoveredBody {
     body: Bytes,
-    /// Dropped after the body.
+    /// Dropping this releases the reservation. It is declared after `body`, which must be freed first.
     _alive: oneshot::Sender<()>,
 }
 

@@ -1,8 +1,8 @@
 //! Limits the open connections of each client address.
 //!
-//! Unless the limit is configured, connections that have carried a blocking query have a limit of their own, so that a
-//! scraper cannot lock out the other programs of its machine. Those of a shared port then have only the limit for all
-//! watchers, since they come from a load balancer.
+//! A watcher is a connection that has carried a blocking query. Unless the limit is configured, watchers have a
+//! separate limit, so that a scraper cannot lock out the other programs of its machine. Connections to a shared port
+//! then count only toward the total of watchers, since they come from a load balancer.
 
 use crate::os::open_files;
 use lictor_base::sync::lock;
@@ -11,9 +11,10 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Maximum number of watchers' connections from one address. All addresses together get half of the open files.
+/// Maximum number of watchers from one address. All addresses together may use half of the limit of open files.
 const WATCHERS_MAX: usize = 4096;
-/// How often an ordinary request looks for a place. Each of a scraper's new connections holds one until its query is read.
+/// How often a request retries to get an ordinary slot before it is refused. Slots may free up soon: a scraper's new
+/// connections each hold one only until their blocking query is read.
 const ATTEMPTS: u32 = 10;
 const ATTEMPT_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -25,9 +26,9 @@ pub struct ConnectionLimiter {
 
 #[derive(Debug, Default)]
 struct State {
-    /// 0 for no limit.
+    /// Maximum number of ordinary connections from one address; 0 for no limit.
     max: usize,
-    /// For all addresses together; 0 if watchers count as ordinary connections.
+    /// Maximum number of watchers from all addresses together; 0 if watchers count as ordinary connections.
     watchers_max: usize,
     watchers: usize,
     open: HashMap<IpAddr, Counts>,
@@ -43,7 +44,7 @@ struct Counts {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Port {
     Ordinary,
-    /// For applications without an agent.
+    /// A port that applications on other machines, without an agent of their own, share.
     Shared,
 }
 
@@ -51,7 +52,7 @@ pub(crate) enum Port {
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Place {
     Ordinary,
-    /// Also between its queries.
+    /// The connection has carried a blocking query. It keeps this slot between its queries.
     Watcher,
     /// The connection takes a watcher's slot until its first request shows whether it is a blocking query.
     Undecided,
@@ -108,7 +109,7 @@ impl State {
         }
     }
 
-    /// Whether an address with many watchers must leave its remaining ordinary places to other requests.
+    /// Whether an address has many watchers and over half of its ordinary slots in use. Further watchers are refused.
     fn is_half_full(&self, from: IpAddr) -> bool {
         self.open.get(&from).is_some_and(|counts| counts.watchers >= self.max.max(1) && counts.ordinary > self.max / 2)
     }
@@ -158,11 +159,11 @@ impl ConnectionPermit {
         self.port
     }
 
-    /// Decides whether the connection may carry a request, which is or starts a watch or is an ordinary one.
+    /// Moves the connection to the slot that its request needs, or refuses the request. `is_watch`: a blocking query.
     pub(crate) async fn admit(&self, is_watch: bool) -> Result<(), LimitError> {
         for _ in 0..ATTEMPTS {
             match self.try_admit(is_watch) {
-                // Boxed, so that it does not make every waiting query larger.
+                // Box the timer, so that it does not enlarge the future of every blocking query.
                 Err(LimitError::Connections) => Box::pin(tokio::time::sleep(ATTEMPT_INTERVAL)).await,
                 result => return result,
             }

@@ -16,12 +16,12 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 
 /// Size of a slice, and of what the kernel may hold unsent, in bytes.
 pub(crate) const SLICE: usize = 16 << 10;
-/// A body waits only for those of its class. These are the sizes at which classes begin; smaller bodies never wait.
+/// The lower bounds of the size classes, in bytes. A body waits only behind its own class; smaller ones never wait.
 const CLASSES: [usize; 3] = [1 << 10, SLICE, 256 << 10];
 const SLICES_PER_CLASS: usize = 2;
-/// A slice that was overtaken holds up others no longer than this: its receiver has stopped reading that stream.
+/// A slice that later ones have overtaken blocks its class for at most this long: its stream is no longer read.
 const STALL_INTERVAL: Duration = Duration::from_secs(1);
-/// The same in intervals, if nothing else is written either.
+/// Maximum number of `STALL_INTERVAL`s for which a slice blocks its class while no later slice is written either.
 const STALL_INTERVALS_MAX: usize = 30;
 
 /// The queues of one connection, in one direction.
@@ -31,7 +31,7 @@ pub(crate) struct Pacer(Arc<Queues>);
 #[derive(Debug)]
 struct Queues {
     classes: [Semaphore; CLASSES.len()],
-    /// The number of the next slice, and the highest that was written.
+    /// The sequence number of the next slice. `written` is the highest number that was written.
     next: AtomicU64,
     written: AtomicU64,
 }
@@ -82,7 +82,7 @@ impl Pacer {
         }
     }
 
-    /// Completes once this slice waits for its stream, and not for the link. Probes show that each second.
+    /// Completes once slice `number` is stalled: a later slice was written, so its stream is blocked and not the link.
     async fn stall(&self, number: u64) {
         for _ in 0..STALL_INTERVALS_MAX {
             tokio::time::sleep(STALL_INTERVAL).await;
@@ -93,7 +93,7 @@ impl Pacer {
     }
 }
 
-/// HTTP/2 drops it once it is written.
+/// A piece of a paced body. HTTP/2 drops it once it is written, which lets the next one go.
 struct Slice {
     bytes: Bytes,
     number: u64,
@@ -115,7 +115,7 @@ impl AsRef<[u8]> for Slice {
 
 #[derive(Debug)]
 pub(crate) struct PacedBody {
-    /// Holds at most one.
+    /// The slices that are ready to be sent; at most one at a time.
     slices: mpsc::UnboundedReceiver<Slice>,
     remaining: usize,
 }
@@ -142,7 +142,7 @@ impl Body for PacedBody {
     }
 }
 
-/// Keeps the kernel from queueing megabytes. Where that fails, small messages only wait longer.
+/// Limits the kernel's unsent bytes to one slice. Where that is unsupported, small messages only wait longer.
 pub(crate) fn limit_unsent(socket: &socket2::Socket) {
     os::socket::limit_unsent(socket, SLICE as u32);
 }

@@ -11,13 +11,13 @@ use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 const WATCH_STREAMS_MAX: usize = 128;
-/// For streams of the log and of metrics together.
+/// Maximum number of anonymous streams of the log and of metrics together.
 const MONITOR_STREAMS_MAX: usize = 32;
-/// For bodies, blocking queries and watches, in bytes.
+/// Maximum memory for anonymous callers' bodies, blocking queries and watches, in bytes.
 const MEMORY_MAX: usize = 64 << 20;
 /// Bodies up to this size are not counted.
 pub(crate) const SMALL_BODY: usize = 16 << 10;
-/// Estimated memory of a waiting read: its task, and the copies of its parameters.
+/// Estimated memory of a blocking query's task, in bytes. `READ_COPIES` copies of its parameters are added.
 const READ_BYTES: usize = 8 << 10;
 const READ_COPIES: usize = 8;
 /// A filter counts as one more waiting read for each this many bytes.
@@ -33,7 +33,7 @@ impl From<QuotaError> for Reply {
     }
 }
 
-/// Returns its units when dropped. `None` where no limit applies.
+/// A reserved part of the quota, released on drop. `None` where no limit applies.
 pub(crate) type Permit = Option<OwnedSemaphorePermit>;
 
 #[derive(Debug)]
@@ -96,14 +96,14 @@ impl AnonymousQuota {
         }
     }
 
-    /// Reserves room in a server's hub, where the reads of all agents meet.
+    /// Reserves a slot for an anonymous blocking query in a server's hub, which serves the queries of all agents.
     pub(crate) fn waiter(&self, read: &Read) -> Result<Permit, Full> {
         let filter = read.encoding.filter.as_ref().map_or(0, |filter| filter.size());
         self.waiters.acquire(1 + filter / FILTER_BYTES_PER_WAITER).or(Err(Full))
     }
 }
 
-/// The anonymous token also has a well-known secret.
+/// Whether a secret means the anonymous token: it is empty, or that token's well-known secret.
 pub(crate) fn is_anonymous(secret: &str) -> bool {
     matches!(secret, "" | "anonymous")
 }

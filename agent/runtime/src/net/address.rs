@@ -13,7 +13,7 @@ pub(crate) fn own(config: &Resolved) -> Vec<IpAddr> {
     own
 }
 
-/// The condition of a machine that has lost one of these.
+/// The `AddressLost` condition, if the machine no longer has one of the addresses in `own`.
 pub(crate) fn lost(own: &[IpAddr]) -> Option<Condition> {
     let address = own.iter().find(|address| is_missing(**address))?;
     Some(Condition::new(ConditionKind::AddressLost, format!("this machine no longer has the address {address}")))

@@ -11,7 +11,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 use tokio::net::{TcpSocket, TcpStream};
 
-/// RFC 8305, section 5.
+/// How long a connection attempt runs before the next address is tried too (RFC 8305, section 5).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
 /// Connects to a host name or an IP address. The caller sets the timeout.
@@ -52,7 +52,7 @@ async fn any_with<F: Future<Output = io::Result<TcpStream>>>(
     }
 }
 
-/// If the system has an address to connect from, the one that is not available is a port.
+/// Turns `AddrNotAvailable` into `NoFreePort` if there is a source address for `to`, so that only a port is lacking.
 fn with_cause(error: io::Error, to: SocketAddr) -> io::Error {
     let lacks_port = error.kind() == io::ErrorKind::AddrNotAvailable && to.port() != 0 && routed_source(to).is_some();
     if lacks_port { io::Error::new(error.kind(), NoFreePort) } else { error }
@@ -76,8 +76,8 @@ pub(crate) async fn member(source: Option<IpAddr>, to: SocketAddr) -> io::Result
     if has_other_route { race(vec![source, None], connect).await } else { connect(source).await }
 }
 
-/// As [`member`], for a connection that is reset when it is dropped. Otherwise the kernel would go on sending a write whose
-/// caller has given up, and after a partition that would undo newer ones.
+/// As [`member`], but the connection is reset on drop. Otherwise the kernel would go on sending an abandoned write,
+/// which could arrive after a partition and overwrite newer ones.
 pub(crate) async fn server(source: Option<IpAddr>, to: SocketAddr) -> io::Result<TcpStream> {
     let stream = member(source, to).await?;
     SockRef::from(&stream).set_linger(Some(Duration::ZERO))?;
@@ -87,12 +87,12 @@ pub(crate) async fn server(source: Option<IpAddr>, to: SocketAddr) -> io::Result
 /// As [`server`], in this datacenter.
 pub(crate) async fn local_server(source: Option<IpAddr>, to: SocketAddr) -> io::Result<TcpStream> {
     let stream = server(source, to).await?;
-    // A write on a connection that has silently ended would have an unknown outcome. Heartbeats come sooner than probes.
+    // Detect a dead connection before a write is lost on it. Regular heartbeats keep these probes from being sent.
     keep_alive(&SockRef::from(&stream), Duration::from_secs(5), Duration::from_secs(1), 2)?;
     Ok(stream)
 }
 
-/// A connected socket that does not block. Fails if there is no route.
+/// A connected, non-blocking UDP socket. Fails if there is no route.
 pub(crate) fn udp(to: SocketAddr) -> io::Result<UdpSocket> {
     let any: IpAddr = if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((any, 0))?;

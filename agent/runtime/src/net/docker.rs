@@ -11,7 +11,7 @@ use serde_json::Value;
 use std::error::Error;
 use std::time::Duration;
 
-/// Maximum size of a response about a program in bytes.
+/// Maximum size of a response from Docker's exec API, in bytes.
 const RESPONSE_SIZE_MAX: usize = 1 << 20;
 pub(crate) const BUSY_DELAY: Duration = Duration::from_millis(50);
 
@@ -32,7 +32,7 @@ pub fn is_socket_lost() -> bool {
 /// A client of one Docker or Podman engine. It uses no TLS and no proxy, and opens a connection for each request.
 pub struct Docker {
     client: Client,
-    /// A URL without a slash at its end.
+    /// The base URL of the API, without a trailing slash.
     base: String,
 }
 
@@ -49,7 +49,7 @@ impl Docker {
         Ok(Self { client: client.build()?, base })
     }
 
-    /// The only request that other crates can send, since a write to the engine has the power of root.
+    /// Sends a GET request. Other crates can send nothing else, since a write to the engine has the power of root.
     pub async fn get(&self, path: &str) -> Result<Response, DockerError> {
         self.send(Method::GET, path, &Value::Null).await
     }

@@ -12,10 +12,10 @@ use tokio::net::TcpStream;
 const BODY_MAX: u32 = 8 << 20;
 /// Maximum time for a request and its response.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
-/// Errors are ignored: gossip tolerates lost packets.
+/// Sends a gossip packet. Errors are ignored, since gossip tolerates lost packets.
 pub(crate) fn send(socket: &std::net::UdpSocket, packet: &[u8], to: SocketAddr) {
     if socket.send_to(packet, to).is_err() && socket.local_addr().is_ok_and(|own| own.is_ipv4() != to.is_ipv4()) {
-        // The response comes to the advertised address.
+        // Send from a temporary socket of the other IP family. The response goes to the advertised address anyway.
         let _ = super::dial::udp(to).and_then(|other| other.send(packet));
     }
 }

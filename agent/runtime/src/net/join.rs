@@ -26,7 +26,7 @@ const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum time for a program to name the members.
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum number of bytes that are read of what it prints.
+/// Maximum number of bytes that are read from an `exec=` program's output.
 const PROGRAM_OUTPUT_MAX: u64 = 64 * 1024;
 
 /// No entry has led to an address. Has the reason for each.
@@ -110,7 +110,8 @@ impl ServerLookup for ServerResolver {
 
     async fn look_up(&self, entry: &str) -> Result<Vec<SocketAddr>, ResolveError> {
         let mut addresses = resolve_servers(&[entry.to_owned()], &self.facts, &self.mdns).await?;
-        // A name may have records for a family that this machine lacks. While no address has a route, the link is down.
+        // Drop addresses without a route, such as those of an IP family that this machine lacks. If none has one, the
+        // link is down, so keep them all.
         let has_route = |address: &SocketAddr| super::dial::udp(*address).is_ok();
         if addresses.iter().any(has_route) {
             addresses.retain(has_route);
@@ -129,7 +130,7 @@ pub(crate) async fn discover(
     let mut errors = Vec::new();
     for entry in entries {
         match discover_one(entry, facts, mdns).await {
-            // A port from a provider is that of gossip.
+            // A cloud provider returns gossip ports. An agent without gossip needs the server port instead.
             Ok(found) if entry.contains("provider=") && !facts.config.gossips => {
                 hosts.extend(found.iter().map(|address| host_of(address).to_owned()));
             }
@@ -209,7 +210,7 @@ pub async fn resolve(entries: &[String], port: u16) -> Result<Vec<SocketAddr>, R
     }
 
     if found.len() > ADDRESSES_MAX {
-        // Each attempt tries others, since most may run no agent yet.
+        // Try a random sample each time, since most of the addresses may run no agent yet.
         Rng::new(clock::now().0).shuffle(&mut found);
         found.truncate(ADDRESSES_MAX);
     }

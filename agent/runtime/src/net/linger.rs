@@ -6,7 +6,7 @@ use tokio::net::TcpStream;
 
 /// Maximum number of bytes read and dropped after a refusal.
 pub(crate) const DISCARD_MAX: usize = 16 << 20;
-/// Maximum time for reading and dropping them.
+/// Maximum time for reading and dropping a client's remaining bytes.
 pub(crate) const DISCARD_TIME: Duration = Duration::from_secs(1);
 
 /// Ends a connection after its last response, and reads what the client still sends. If unread bytes were left, the system

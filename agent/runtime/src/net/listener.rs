@@ -7,7 +7,7 @@ use std::task::Poll;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 
-/// After an error, usually a lack of file descriptors, this gives other connections time to end.
+/// Delay after a failed accept. The usual cause is a lack of file descriptors, so other connections get time to end.
 const RETRY: Duration = Duration::from_millis(50);
 
 /// One port at several addresses, whose connections share their limits.

@@ -13,7 +13,7 @@ use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
-/// Maximum number of threads for slow names, and for the others.
+/// Maximum number of threads for names whose last look-up failed slowly. `THREADS` is the limit for other names.
 const SLOW_THREADS: usize = 64;
 const THREADS: usize = 256;
 const SLOW: Duration = Duration::from_secs(1);
@@ -44,7 +44,8 @@ pub(crate) async fn lookup_address(address: &str, wait: Duration) -> Addresses {
     lookup(host, port, wait).await
 }
 
-/// glibc reports an unknown name if it cannot open its own files, so a new socket shows whether that is the cause.
+/// Resolves a name with the system's resolver. glibc reports a lack of file descriptors as an unknown name, so after a
+/// failure a test socket is opened to tell the two apart.
 fn system_addresses(name: &str) -> Addresses {
     (name, 0).to_socket_addrs().map(Iterator::collect).map_err(|error| {
         let probe = Socket::new(Domain::IPV4, Type::DGRAM, None);
@@ -97,7 +98,7 @@ impl Resolver {
             return Ok(None);
         }
         if self.threads.available_permits() <= THREADS / 2 && self.names().slow.contains(name) {
-            // The caller times out, as it would in the look-up.
+            // Wait without a limit: the caller's timeout ends this, as it would end the slow look-up.
             return Ok(Arc::clone(&self.slow_threads).acquire_owned().await.ok());
         }
         let permit = tokio::time::timeout(wait, Arc::clone(&self.threads).acquire_owned()).await;

@@ -1,4 +1,4 @@
-//! The port on which a program other than the agent serves its metrics and its probe.
+//! The port on which a program other than the agent serves its metrics and its health endpoint.
 
 use super::listener::next_client;
 use http::{HeaderValue, Request, Response, StatusCode, header};

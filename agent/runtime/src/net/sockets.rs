@@ -35,14 +35,16 @@ pub struct Sockets {
     pub http_unix: Vec<StdUnixListener>,
     pub https: Vec<TcpListener>,
     pub dns: Vec<(Vec<UdpSocket>, TcpListener)>,
-    /// Unbound with `disable_gossip`.
+    /// The gossip socket. It is not bound to a port with `disable_gossip`.
     pub gossip_udp: UdpSocket,
     pub gossip_tcp: Vec<TcpListener>,
-    /// Servers only.
+    /// The listeners of the server RPC port; empty on client agents.
     pub rpc: Vec<TcpListener>,
 }
 
 impl Sockets {
+    /// Binds the HTTP, HTTPS, DNS, LAN gossip and server ports.
+    ///
     /// # Errors
     /// [`BindError`]; sockets bound before it are closed.
     pub fn bind(config: &Resolved) -> Result<Self, BindError> {
@@ -102,12 +104,12 @@ fn lan(config: &Resolved) -> Result<(Vec<TcpListener>, UdpSocket), BindError> {
     Ok((Vec::new(), unbound.map_err(error)?.into()))
 }
 
-/// Binds the port of the WAN pool, which `serf_wan` has.
+/// Binds the gossip port of the WAN pool, which is the port of `serf_wan`.
 pub(crate) fn wan(config: &Resolved, serf_wan: SocketAddr) -> Result<(Vec<TcpListener>, UdpSocket), BindError> {
     gossip("WAN gossip", &config.addresses.cluster.wan, serf_wan, Keys { port: "ports.serf_wan", address: "serf_wan" })
 }
 
-/// Packets come only to the advertised address, which is the first.
+/// Binds a gossip port: TCP at all `addresses`, and UDP only at the first, which is the advertised one.
 fn gossip(
     what: &'static str,
     addresses: &[IpAddr],
@@ -147,7 +149,7 @@ fn remedy(cause: &io::Error, at: SocketAddr, Keys { port, address }: Keys) -> St
     }
 }
 
-/// `::` includes IPv4, whatever the system's default.
+/// Makes a socket that is bound to `::` accept IPv4 too, whatever the system's default.
 ///
 /// # Errors
 /// That of the system.
@@ -164,7 +166,7 @@ fn tcp(what: &'static str, address: SocketAddr, keys: Keys) -> Result<TcpListene
         )?;
         set_dual_stack(&socket, address)?;
         allow_rebinding(&socket)?;
-        // Accepted connections inherit it. Those of a vanished machine close after 90 s, and no longer count against its limit.
+        // Accepted connections inherit keepalive, so those of a dead machine close after 90 s and free their slots.
         set_keepalive(&socket, Duration::from_secs(30), Duration::from_secs(10), 6)?;
         socket.bind(&address.into())?;
         socket.listen(4096)?;

@@ -66,7 +66,7 @@ fn names_process(variable: &str, process: u32) -> bool {
     std::env::var(variable).is_ok_and(|pid| pid.parse() == Ok(process))
 }
 
-/// Why a program could not be started. Known when its process has ended.
+/// A pipe that reports why a program could not be started. It can be read once the process has ended.
 #[derive(Debug)]
 pub struct ExecErrorPipe(PipeReader);
 
@@ -114,7 +114,8 @@ fn exec_supervised(mut arguments: impl Iterator<Item = OsString>) -> Option<Exit
     for variable in ["LISTEN_PID", "WATCHDOG_PID"].into_iter().filter(|variable| names_process(variable, parent)) {
         command.env(variable, std::process::id().to_string());
     }
-    // A sidecar that was killed meanwhile may not have started the watchdog.
+    // Run the program only if our parent, the sidecar, is still alive. If it was killed before it started the watchdog,
+    // nothing would ever stop the program.
     if std::os::unix::process::parent_id() == parent {
         let error = cause(&exec(files, &mut command));
         let program = command.get_program();
@@ -126,7 +127,7 @@ fn exec_supervised(mut arguments: impl Iterator<Item = OsString>) -> Option<Exit
 
 fn exec_script(arguments: impl Iterator<Item = OsString>) -> Option<ExitCode> {
     let (files, mut command) = target(arguments)?;
-    // Closed by the exec, which tells the agent that it succeeded.
+    // Stdin is the error pipe. A successful exec closes this copy, which tells the agent that the program started.
     let error_pipe = io::stdin().as_fd().try_clone_to_owned();
     let error = exec(files, command.stdin(Stdio::null()));
     if let Ok(error_pipe) = error_pipe {

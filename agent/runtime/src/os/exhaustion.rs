@@ -7,7 +7,7 @@ use nix::errno::Errno;
 use std::error::Error;
 use std::io;
 
-/// The cause of an [`io::Error`] when all local ports are in use. The system's code also means a missing address.
+/// The cause of an [`io::Error`] when all local ports are in use. `EADDRNOTAVAIL` can also mean a missing address.
 #[derive(Debug, thiserror::Error)]
 #[error("no local port is free")]
 pub(crate) struct NoFreePort;

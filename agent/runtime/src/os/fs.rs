@@ -23,7 +23,7 @@ pub(crate) fn group_readable_file() -> FileOptions {
     options_with_mode(0o640)
 }
 
-/// What this process can still write to a file system.
+/// The size of a file system, and the space in it that this process can use.
 pub(crate) struct DiskSpace {
     pub(crate) free_bytes: u64,
     pub(crate) total_bytes: u64,

@@ -5,7 +5,7 @@ use super::signals::Signal;
 use std::io;
 use tokio::process::Command;
 
-/// All of its processes are killed when this value is dropped, unless it is released.
+/// A child process and its process group, which is killed on drop unless it was released.
 pub(crate) struct Group {
     pub(crate) leader: Process,
     needs_kill: bool,
@@ -19,12 +19,12 @@ impl Group {
         Ok(Self { leader: Process::spawn(command, true)?, needs_kill: true })
     }
 
-    /// Lets the processes that the leader has left behind go on.
+    /// Lets the group's remaining processes outlive this value.
     pub(crate) const fn release(&mut self) {
         self.needs_kill = false;
     }
 
-    /// Does nothing after a release.
+    /// Kills the process group, unless it was released.
     pub(crate) fn kill(&mut self) {
         if std::mem::take(&mut self.needs_kill) {
             self.leader.signal(Signal::SIGKILL);

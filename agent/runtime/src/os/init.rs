@@ -34,7 +34,7 @@ mod linux {
         let child = Command::new(own_path()?).arg0(arguments.next().unwrap_or_default()).args(arguments).spawn()?;
         let child = Pid::from_raw(child.id().cast_signed());
 
-        // Only now, since a child inherits the mask. This cannot fail with a valid set.
+        // Block signals only after the spawn, since a child inherits the mask. This cannot fail with a valid set.
         let _ = SigSet::all().thread_block();
 
         loop {
@@ -42,7 +42,7 @@ mod linux {
                 return Ok(ExitCode::from(code));
             }
 
-            // The terminal has sent its signals to the child too.
+            // Do not forward signals from the kernel, such as Ctrl-C: the terminal has sent them to the child too.
             let received = signals.read_signal().ok().flatten().filter(|info| info.ssi_code != nix::libc::SI_KERNEL);
             let signal = received.and_then(|info| Signal::try_from(info.ssi_signo.cast_signed()).ok());
             if let Some(signal) = signal.filter(|signal| *signal != Signal::SIGCHLD) {

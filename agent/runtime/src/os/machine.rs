@@ -21,7 +21,7 @@ pub(crate) struct OwnMemory {
     pub resident: u64,
 }
 
-/// `None` where the system does not provide it.
+/// The memory use of this process. `None` where the system does not provide it.
 pub(crate) fn own_memory() -> Option<OwnMemory> {
     // In pages: all mappings, the resident ones, and those of them that are backed by files.
     let text = fs::read_to_string("/proc/self/statm").ok()?;
@@ -33,16 +33,16 @@ pub(crate) fn own_memory() -> Option<OwnMemory> {
     Some(OwnMemory { heap: resident.saturating_sub(files) * page_size, resident: resident * page_size })
 }
 
-/// Empty if it cannot be determined.
+/// The machine's host name. Empty if it cannot be determined.
 pub fn host_name() -> String {
     nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// Changes with each boot of the machine. Empty where the system does not provide it.
+/// An ID that changes with each boot of the machine. Empty where the system does not provide it.
 pub(crate) fn boot_id() -> String {
     // Read once: on macOS it takes a child process, which would block an async thread at each reload.
     static BOOT_ID: LazyLock<String> = LazyLock::new(|| {
-        // Stored records have the text of this file with its newline, so it is not trimmed.
+        // Do not trim the newline: stored records include it, and are compared with this text.
         fs::read_to_string("/proc/sys/kernel/random/boot_id")
             .ok()
             .or_else(|| sysctl("kern.bootsessionuuid"))
@@ -56,7 +56,7 @@ pub fn exact_boot_id() -> Option<String> {
     Some(boot_id()).filter(|id| !id.is_empty())
 }
 
-/// A value of the macOS kernel. The system call for it would need `unsafe`.
+/// Reads a value of the macOS kernel by running `sysctl`. The system call would need `unsafe`.
 fn sysctl(name: &str) -> Option<String> {
     if !cfg!(target_os = "macos") {
         return None;

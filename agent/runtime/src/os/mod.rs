@@ -51,10 +51,10 @@ mod watchdog;
 
 /// The variable from which commands read an invitation.
 pub const INVITATION_VARIABLE: &str = "LICTOR_INVITATION";
-/// The variable that names a file with one.
+/// The environment variable that names a file with an invitation.
 pub const INVITATION_FILE_VARIABLE: &str = "LICTOR_INVITATION_FILE";
 
-/// Keeps an invitation in this process's environment from a child, which could enrol further machines with it.
+/// Removes invitations from a child's environment, since the child could enrol further machines with them.
 pub fn hide_invitation(command: &mut tokio::process::Command) {
     command
         .env_remove(INVITATION_VARIABLE)

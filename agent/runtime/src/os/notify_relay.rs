@@ -20,9 +20,9 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
-/// systemd's limit, in bytes.
+/// Maximum size of a notification that systemd accepts, in bytes.
 const MESSAGE_MAX: usize = 4096;
-/// Linux's limit for one message.
+/// Maximum number of file descriptors that Linux passes in one message.
 const DESCRIPTORS_MAX: usize = 253;
 /// How long the program's last messages may delay the sidecar's exit.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -30,7 +30,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// The prefixes of the lines that are not relayed.
 type Prefixes = &'static [&'static str];
 
-/// Relays on a thread of its own until it is dropped.
+/// Relays a program's `sd_notify` messages to systemd, on its own thread, until it is dropped.
 pub struct NotifyRelay {
     name: OsString,
     socket: Arc<UnixDatagram>,
@@ -39,7 +39,8 @@ pub struct NotifyRelay {
 }
 
 impl NotifyRelay {
-    /// `None` without a service manager. If the program `may_restart`, its `STOPPING` is removed too: systemd would stop the unit.
+    /// Starts the relay; `None` without a service manager. If the program `may_restart`, its `STOPPING` messages are
+    /// dropped too, since systemd would stop the unit.
     ///
     /// # Errors
     /// If the socket or the thread cannot be created.
@@ -79,7 +80,8 @@ impl Drop for NotifyRelay {
     }
 }
 
-/// Prefers a file, since some libraries do not know abstract names. A unit may have no directory to write to.
+/// Binds the relay's socket to a file, since some libraries do not support abstract names. An abstract name is the
+/// fallback for units without a writable directory.
 fn bind() -> io::Result<(OsString, UnixDatagram)> {
     let file = format!("lictor-notify-{}-{:x}", std::process::id(), clock::now().0);
     let runtime = std::env::var_os("RUNTIME_DIRECTORY").unwrap_or_default();
@@ -107,7 +109,7 @@ fn run(socket: &UnixDatagram, manager: &SocketAddr, removed: Prefixes) {
     }
 }
 
-/// Owns its descriptors, which come with `FDSTORE` and `BARRIER`.
+/// One notification. It owns its file descriptors, which come with `FDSTORE` and `BARRIER`.
 struct Message {
     text: Vec<u8>,
     descriptors: Vec<RawFd>,
@@ -115,7 +117,7 @@ struct Message {
 }
 
 impl Message {
-    /// `None` once the socket is shut down and empty.
+    /// Receives the next message. `None` once the socket is shut down and empty.
     fn receive(socket: &UnixDatagram) -> io::Result<Option<Self>> {
         let mut text = vec![0; MESSAGE_MAX + 1];
         let mut space = nix::cmsg_space!(UnixCredentials, [RawFd; DESCRIPTORS_MAX]);
@@ -164,7 +166,7 @@ impl Message {
             return Ok(());
         }
 
-        // The manager has a new socket after its own restart.
+        // Connect for each message, since systemd has a new socket after its own restart.
         let socket = UnixDatagram::unbound()?;
         socket.connect_addr(manager)?;
         let rights = (!self.descriptors.is_empty()).then(|| ControlMessage::ScmRights(&self.descriptors));

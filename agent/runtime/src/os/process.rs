@@ -14,7 +14,7 @@ use std::process::ExitStatus;
 use std::time::Duration;
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
-/// There is no event for the end of processes that are not children.
+/// How often to check whether processes have ended. The system sends no event for those that are not children.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Keeps a child of the agent from reporting to the service manager in the agent's name.
@@ -24,12 +24,12 @@ pub fn hide_manager(command: &mut Command) {
     }
 }
 
-/// `None` once the child has been waited for.
+/// The child's process ID. `None` once the child has been waited for.
 pub fn pid(child: &Child) -> Option<Pid> {
     child.id().and_then(|id| i32::try_from(id).ok()).map(Pid::from_raw)
 }
 
-/// Returns whether the process was reached. Sending `None` only tests that.
+/// Sends a signal, and returns whether the process was reached. `None` only tests whether it can be.
 pub fn signal(pid: Pid, signal: Option<Signal>) -> bool {
     kill(pid, signal).is_ok()
 }
@@ -54,10 +54,10 @@ pub(crate) fn unlocked_stderr() -> io::Result<File> {
 /// A program and the processes that it starts. Those that begin a session of their own are daemons, and are left out.
 pub(super) struct ProcessSet {
     program: Pid,
-    /// False if it shares its parent's group, since only the foreground group can read from a terminal.
+    /// Whether the program has its own process group. One that reads from a terminal must stay in the foreground group.
     leads_group: bool,
     session: Option<Pid>,
-    /// Programs such as `timeout` leave the group, so the processes are also found by their parents.
+    /// The program and its known descendants, tracked by parent since some, such as `timeout`, leave the group.
     members: Vec<Pid>,
 }
 
@@ -70,11 +70,11 @@ impl ProcessSet {
         Self { program, leads_group, session: getsid(None).ok(), members: vec![program] }
     }
 
-    /// Records the processes, which cannot be found once their parents have exited.
+    /// Adds the current descendants to `members`. They can no longer be found once their parents have exited.
     fn update(&mut self) {
         let mut pending = std::mem::take(&mut self.members);
         while let Some(pid) = pending.pop() {
-            // A pid in another session may also have been reused by an unrelated process.
+            // Skip a process in another session: it is a daemon, or an unrelated process that has reused the pid.
             let is_related =
                 getsid(Some(pid)).is_ok_and(|session| Some(session) == self.session || session == self.program);
             if is_related && !self.members.contains(&pid) {
@@ -84,11 +84,11 @@ impl ProcessSet {
         }
     }
 
-    /// Returns whether any process was reached. Sending `None` only tests that.
+    /// Signals all processes, and returns whether any was reached. `None` only tests whether any can be.
     pub(super) fn signal(&mut self, signal: Option<Signal>) -> bool {
         self.update();
 
-        // No process gets it twice, since a second signal can mean an order to abort.
+        // Skip the processes that `killpg` reaches below, since a second signal can mean an order to abort.
         let mut is_reached = false;
         for pid in self.members.iter().filter(|pid| !self.leads_group || getpgid(Some(**pid)) != Ok(self.program)) {
             is_reached |= self::signal(*pid, signal);
@@ -97,7 +97,7 @@ impl ProcessSet {
     }
 }
 
-/// Empty without Linux's `/proc`.
+/// The children of a process. Empty without Linux's `/proc`.
 fn children(pid: Pid) -> Vec<Pid> {
     let threads = std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
     let lists: String = threads.flat_map(|thread| std::fs::read_to_string(thread.path().join("children"))).collect();
@@ -123,7 +123,7 @@ impl Process {
         Ok(Self { child, processes, watchdog: None })
     }
 
-    /// Until this value is dropped, the processes end if this one is killed. They get SIGKILL after `grace`.
+    /// Starts a watchdog that ends the child's processes if this one is killed: SIGTERM, then SIGKILL after `grace`.
     pub fn start_watchdog(&mut self, grace: Duration) -> io::Result<()> {
         self.watchdog = Some(watchdog::start(self.processes.program, grace)?);
         Ok(())

@@ -4,7 +4,7 @@ use std::io;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
-/// The thread and its tasks end when this is dropped.
+/// A thread that runs its own tokio runtime. The thread and its tasks end when this is dropped.
 #[derive(Debug)]
 pub(crate) struct RuntimeThread {
     handle: Handle,

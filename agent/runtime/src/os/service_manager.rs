@@ -17,18 +17,18 @@ pub(crate) const VARIABLES: &[&str] = &["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCH
 const JOIN_WAIT: Duration = Duration::from_secs(5);
 /// How long an agent loads its data before it asks for more time.
 const SLOW_LOAD: Duration = Duration::from_secs(15);
-/// With this delay, restarts stay below the start limit of `dist/lictor.service`.
+/// Delay before exiting for lack of an address. It keeps restarts below the start limit of `dist/lictor.service`.
 const MISSING_ADDRESS_DELAY: Duration = Duration::from_secs(5);
 
-/// Whether the agent is only a part of this process, and so must not speak for it.
+/// Whether the agent is embedded in another command, and so must not notify the service manager.
 static IS_EMBEDDED: AtomicBool = AtomicBool::new(false);
 
-/// Runs the agent of this process. Only Windows needs more for that.
+/// Runs `agent`. Only on Windows does this also connect to the service manager.
 pub fn run(agent: impl FnOnce() -> ExitCode) -> ExitCode {
     agent()
 }
 
-/// The manager collects the standard error, which has the same text.
+/// Does nothing on Unix: the service manager collects standard error, which has the same text.
 pub const fn report_failure(_text: &str) {}
 
 pub(crate) const fn has_stderr() -> bool {
@@ -44,12 +44,12 @@ pub(crate) fn silence_agent() {
     IS_EMBEDDED.store(true, Relaxed);
 }
 
-/// A sidecar without a program serves.
+/// Reports that a sidecar without a program of its own is ready.
 pub fn sidecar_ready() {
     send_or_warn(&[NotifyState::Ready]);
 }
 
-/// A sidecar may wait this long before it starts its program, which then needs time of its own.
+/// Extends the start timeout by `limit`, which is how long a sidecar may wait before it starts its program.
 pub fn sidecar_waits(limit: Duration) {
     send_or_warn(&[NotifyState::ExtendTimeoutUsec(limit.as_micros().try_into().unwrap_or(u32::MAX))]);
 }
@@ -58,7 +58,7 @@ fn socket_name() -> Option<OsString> {
     std::env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty())
 }
 
-/// `None` without a service manager.
+/// The address of the service manager's socket. `None` without a service manager.
 pub(super) fn address() -> io::Result<Option<SocketAddr>> {
     socket_name().as_deref().map(parse_address).transpose()
 }
@@ -107,7 +107,7 @@ pub(crate) fn loading() {
     });
 }
 
-/// The agent serves. Only the first call has an effect.
+/// Reports that the agent is ready. Only the first call has an effect.
 pub(crate) fn ready() {
     if !READY.swap(true, Relaxed) {
         notify_or_warn(&[NotifyState::Ready]);
@@ -133,14 +133,14 @@ pub fn start_failed(lacks_address: impl FnOnce() -> bool) {
     }
 }
 
-/// The configuration was read again.
+/// Reports the end of a reload.
 pub(crate) fn reloaded() {
     if READY.load(Relaxed) {
         notify_or_warn(&[NotifyState::Ready]);
     }
 }
 
-/// The configuration is being read again; [`reloaded`] ends this.
+/// Reports the start of a reload; [`reloaded`] reports its end.
 pub(crate) fn reloading() {
     if READY.load(Relaxed)
         && let Ok(now) = NotifyState::monotonic_usec_now()
@@ -153,7 +153,7 @@ pub(crate) fn stopping() {
     notify_or_warn(&[NotifyState::Stopping]);
 }
 
-/// How often the manager must hear of the agent; `None` without a watchdog.
+/// The time within which the service manager expects each watchdog notification; `None` without a watchdog.
 pub(crate) fn watchdog_timeout() -> Option<Duration> {
     sd_notify::watchdog_enabled()
 }

@@ -53,17 +53,19 @@ fn survive(is_selected: fn(&i32) -> bool) -> io::Result<()> {
     Ok(())
 }
 
-/// Lets this thread write to the terminal from a background job. With a handler for SIGTTOU, it would repeat its write for
-/// ever under `stty tostop`.
+/// Blocks SIGTTOU in this thread, so that it can write to the terminal from a background job. Under `stty tostop`, a
+/// handler for that signal would make the write repeat for ever.
 pub(crate) fn allow_background_output() {
     let _ = SigSet::from(Signal::SIGTTOU).thread_block();
 }
 
-/// Creating this value stops its signals from ending the process, even after it is dropped, so its owner must handle
-/// them until the process ends.
+/// A receiver of signals. Once it is created, those signals never end the process again, even after it is dropped, so
+/// its owner must handle them until the process ends.
 pub struct Signals(Vec<(Signal, unix::Signal)>);
 
 impl Signals {
+    /// Installs handlers for `signals`.
+    ///
     /// # Errors
     /// When a handler cannot be installed.
     pub fn new(signals: &[Signal]) -> io::Result<Self> {

@@ -1,7 +1,7 @@
 //! Keeps the work of one connection in one task.
 //!
-//! tokio wakes a second worker whenever a task wakes itself, or two others. For a lone request that worker finds nothing
-//! to do, and waking it costs more than the request.
+//! tokio wakes a second worker thread whenever a task wakes itself, or wakes two other tasks. For a single request that
+//! worker finds nothing to do, and waking it costs more than the request.
 
 use super::task;
 use futures_util::future::{BoxFuture, join};
@@ -22,7 +22,7 @@ const IDLE: u8 = 0;
 const POLLING: u8 = 1;
 const WOKEN: u8 = 2;
 
-/// Wakes its task only between polls.
+/// A waker that wakes its task between polls, and only sets a flag during a poll.
 #[derive(Default)]
 struct PollWaker {
     state: AtomicU8,
@@ -72,10 +72,10 @@ impl SingleTask {
     }
 }
 
-/// hyper's first future writes to the socket. It runs last in each poll, so that it finds all that the others have queued.
+/// Drives hyper's futures. `first` writes to the socket, so it is polled last, when the others have queued their data.
 async fn run<F: Future<Output = ()>>((first, others): (Option<F>, impl Stream<Item = F>)) {
     if let Some(first) = first {
-        // In a burst of requests, the others would otherwise use up the task's budget before the socket's turn.
+        // Without `unconstrained`, a burst of requests would use up tokio's task budget before `first` is polled.
         join(unconstrained(others.for_each_concurrent(None, identity)), first).await;
     }
 }

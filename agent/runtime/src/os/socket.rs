@@ -1,4 +1,4 @@
-//! What not every system can do with sockets.
+//! Socket operations that differ between operating systems.
 
 use socket2::{SockRef, Socket, TcpKeepalive};
 use std::io;
@@ -38,7 +38,7 @@ pub(crate) fn destination(ip: IpAddr) -> IpAddr {
     }
 }
 
-/// Receives the start of a datagram, and returns the length of that. Windows reports a longer datagram as an error.
+/// Receives as much of a datagram as fits, and returns that length. Windows would report a longer one as an error.
 pub(crate) async fn receive_start(socket: &tokio::net::UdpSocket, buffer: &mut [u8]) -> io::Result<usize> {
     const WSAEMSGSIZE: i32 = 10040;
     match socket.recv(buffer).await {
@@ -49,7 +49,7 @@ pub(crate) async fn receive_start(socket: &tokio::net::UdpSocket, buffer: &mut [
 
 /// Has the kernel probe an `idle` connection, and close one whose peer does not respond. This wakes no process.
 pub(crate) fn keep_alive(socket: &Socket, idle: Duration, interval: Duration, probes: u32) -> io::Result<()> {
-    // Keepalive pauses while bytes are unacknowledged.
+    // TCP keepalive does not run while sent bytes are unacknowledged, so limit that state to the same time.
     #[cfg(target_os = "linux")]
     socket.set_tcp_user_timeout(Some(idle + interval * probes))?;
     set_keepalive(socket, idle, interval, probes)

@@ -2,7 +2,7 @@
 
 use lictor_config::{HttpAddr, Resolved};
 
-/// The first such setting, with the remedy.
+/// The first setting that this operating system does not support, with the remedy.
 pub(crate) fn unsupported_setting(config: &Resolved) -> Option<&'static str> {
     if cfg!(unix) {
         None

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 /// Where the machine's syslog listens.
 pub const SOCKET: &str = if cfg!(target_os = "macos") { "/var/run/syslog" } else { "/dev/log" };
 
-/// Never blocks.
+/// A non-blocking connection to the local syslog.
 #[derive(Debug)]
 pub(crate) struct SyslogSocket {
     path: PathBuf,

@@ -8,7 +8,7 @@ use std::task::Poll;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::JoinHandle;
 
-/// tokio's default `event_interval`.
+/// Number of tasks after which tokio resumes one that has yielded: its default `event_interval`.
 const YIELD_TASKS_MAX: usize = 61;
 
 pub(crate) fn spawn<F: Future<Output: Send> + Send + 'static>(future: F) -> JoinHandle<F::Output> {

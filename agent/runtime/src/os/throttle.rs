@@ -18,7 +18,7 @@ macro_rules! throttled {
 }
 pub(crate) use throttled;
 
-/// Admits this many lines a minute. Holds the end of the current window, and the number of lines in it.
+/// Allows `LINES_MAX` log lines a minute. Holds the end of the current window, and the number of lines in it.
 #[derive(Debug, Default)]
 pub(crate) struct Throttle<const LINES_MAX: u64>(Mutex<(Instant, u64)>);
 

@@ -12,7 +12,7 @@ pub(crate) fn check_path(path: &Path) -> io::Result<()> {
     std::os::unix::net::SocketAddr::from_pathname(path).map(drop)
 }
 
-/// A socket file without a listener is left over from an earlier agent, and is replaced.
+/// Binds a listener. A socket file without a listener is left over from an earlier agent, and is replaced.
 pub(crate) fn bind(path: &Path) -> io::Result<StdUnixListener> {
     let stale = std::fs::symlink_metadata(path).is_ok_and(|meta| meta.file_type().is_socket())
         && std::os::unix::net::UnixStream::connect(path).is_err();

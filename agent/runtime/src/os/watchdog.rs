@@ -12,10 +12,10 @@ use std::process::{ExitCode, Stdio};
 use std::time::Duration;
 use tokio::process::{Child, Command};
 
-/// The first argument of that process. The program's pid and the grace period in ms follow.
+/// The first argument of a watchdog process. The program's pid and the grace period in ms follow.
 pub(super) const ARGUMENT: &str = "--watchdog";
 
-/// Dropping the result ends the watchdog, and leaves the program alone.
+/// Starts a watchdog for `program`. Dropping the result ends the watchdog, and leaves the program running.
 ///
 /// # Errors
 /// When the process cannot be started.
@@ -24,7 +24,7 @@ pub(super) fn start(program: Pid, grace: Duration) -> io::Result<Child> {
     command.args([ARGUMENT, &program.to_string(), &grace.as_millis().to_string()]).process_group(0).kill_on_drop(true);
     command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
 
-    // It inherits the mask, and so outlives a signal that is sent to all of its supervisor's processes.
+    // The watchdog inherits this mask, and so survives a signal that is sent to all of its supervisor's processes.
     let mask = SigSet::all().thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
     let spawned = command.spawn();
     mask.thread_set_mask()?;
@@ -36,7 +36,7 @@ pub(super) fn run(mut arguments: impl Iterator<Item = OsString>) -> Option<ExitC
     let grace = Duration::from_millis(arguments.next()?.to_str()?.parse().ok()?);
     let mut processes = ProcessSet::of(program);
 
-    // The pipe ends with the supervisor.
+    // Stdin is a pipe from the supervisor, so this returns when the supervisor has died.
     io::copy(&mut io::stdin(), &mut io::sink()).ok()?;
 
     let deadline = clock::now() + grace;

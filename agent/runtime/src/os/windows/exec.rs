@@ -10,7 +10,7 @@ impl OpenFiles {
     }
 }
 
-/// A program that cannot start fails at once.
+/// Has no values: on Windows, the spawn itself reports that a program cannot start.
 #[derive(Debug)]
 pub enum ExecErrorPipe {}
 
@@ -24,7 +24,7 @@ pub const fn has_sockets_from_systemd(_process: u32) -> bool {
     false
 }
 
-/// No process is started as a helper.
+/// Returns `None`: on Windows, lictor never starts itself as a helper process.
 pub const fn run_helper() -> Option<ExitCode> {
     None
 }

@@ -29,7 +29,7 @@ pub fn host_name() -> String {
     gethostname::gethostname().to_string_lossy().into_owned()
 }
 
-/// Changes with each boot of the machine. Where boots are not counted, it is the minute of the boot, which also changes
+/// An ID that changes with each boot. If Windows does not count boots, it is the minute of the boot, which also changes
 /// when the date is set. That only makes the agent discard the stored results of its checks.
 pub(crate) fn boot_id() -> String {
     static BOOT_ID: LazyLock<String> =
@@ -42,7 +42,7 @@ pub fn exact_boot_id() -> Option<String> {
     registry(BOOT_KEY, "BootId")
 }
 
-/// In seconds since 1970.
+/// When the machine booted, in seconds since 1970.
 fn boot_time() -> u64 {
     clock::unix_ms().saturating_sub(winsafe::GetTickCount64()) / 1000
 }

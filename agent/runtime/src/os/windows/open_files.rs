@@ -2,10 +2,10 @@
 
 pub use std::os::windows::io::AsRawSocket as Descriptor;
 
-/// Pools that take a share of the limit take it of this number, which is that of the ephemeral ports.
+/// Stands in for the limit of open files when pools are sized. It is the number of ephemeral ports.
 const NOMINAL_LIMIT: u64 = 16_384;
 
-/// There are no limits to raise.
+/// Has no values, since Windows has no limits of open files to raise.
 #[derive(Clone, Copy, Debug)]
 pub enum OpenFiles {}
 

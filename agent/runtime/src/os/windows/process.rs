@@ -12,10 +12,10 @@ use std::process::ExitStatus;
 use tokio::net::windows::named_pipe::ServerOptions;
 use tokio::process::{ChildStdin, ChildStdout, Command};
 
-/// The console's Ctrl-C does not reach such a process.
+/// The creation flag for a process that the console's Ctrl-C does not reach.
 const CREATE_NEW_PROCESS_GROUP: u32 = 0x200;
 
-/// A child cannot report to the service control manager in the agent's name.
+/// Does nothing: on Windows, a child cannot report to the service control manager in the agent's name.
 pub const fn hide_manager(_command: &mut Command) {}
 
 /// A pipe for a child's output. It has a name, since reading an anonymous one would hold a thread for as long as any
@@ -80,7 +80,8 @@ impl Process {
         self.job.inner_mut().wait().await
     }
 
-    /// Windows cannot ask a process to stop, so this kills all of them, unless the console has passed on its Ctrl-C.
+    /// Kills all processes for a stop signal, since Windows cannot ask them to stop. SIGINT is skipped if the console
+    /// has already sent them its Ctrl-C.
     pub fn signal(&mut self, signal: Signal) {
         if matches!(signal, Signal::SIGTERM | Signal::SIGKILL) || (signal == Signal::SIGINT && self.has_own_group) {
             let _ = self.job.start_kill();

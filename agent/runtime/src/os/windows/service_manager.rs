@@ -18,7 +18,7 @@ use windows_service::service_dispatcher;
 use windows_service::service_manager::{ServiceManager, ServiceManagerAccess};
 use winsafe::{HEVENTLOG, co};
 
-/// The source of events. A service with its own process may be installed under any name.
+/// The source name in the event log. A service with its own process may be installed under any name.
 const NAME: &str = "lictor";
 /// How long an agent that serves waits for its first join before it reports that it is running.
 const JOIN_WAIT: Duration = Duration::from_secs(5);
@@ -34,13 +34,13 @@ struct Service {
     subscribers: Vec<(Signal, mpsc::Sender<()>)>,
 }
 
-/// `None` in a process that is no service.
+/// This process's Windows service. `None` if it does not run as one.
 static SERVICE: Mutex<Option<Service>> = Mutex::new(None);
 /// Whether it is known if this process is a service.
 static IS_DECIDED: (Mutex<bool>, Condvar) = (Mutex::new(false), Condvar::new());
 
 impl Service {
-    /// The state only moves on, from the start to the stop.
+    /// Reports `state` to the service control manager, unless a later state was reported already.
     fn report(&mut self, state: ServiceState, exit_code: ServiceExitCode) {
         use ServiceState::{Running, StartPending, StopPending, Stopped};
         let position = |state| [StartPending, Running, StopPending, Stopped].iter().position(|other| *other == state);
@@ -62,7 +62,7 @@ impl Service {
         });
     }
 
-    /// Returns whether the agent handles this signal yet.
+    /// Passes a signal to the agent. Returns false if the agent does not handle that signal yet.
     fn send(&self, signal: Signal) -> bool {
         let subscriber = self.subscribers.iter().find(|(subscribed, _)| *subscribed == signal);
         // A full channel has the same request already.
@@ -102,7 +102,7 @@ fn decide() {
     IS_DECIDED.1.notify_all();
 }
 
-/// The arguments are those of `sc start`. The agent's own are on its command line.
+/// The service's entry point. It ignores the arguments of `sc start`: the agent reads its own command line.
 extern "system" fn service_main(_count: u32, _arguments: *mut *mut u16) {
     if let Ok(handle) = service_control_handler::register(NAME, handle_control) {
         let state = ServiceState::StartPending;
@@ -140,7 +140,7 @@ pub(super) fn is_service() -> bool {
     lock(&SERVICE).is_some()
 }
 
-/// The controls that mean this signal.
+/// Returns a channel that receives the service controls which stand for `signal`.
 pub(super) fn subscribe(signal: Signal) -> mpsc::Receiver<()> {
     let (sender, receiver) = mpsc::channel(1);
     if let Some(service) = &mut *lock(&SERVICE) {
@@ -183,7 +183,7 @@ pub(crate) fn state_of(service: &str) -> io::Result<(Status, &'static str)> {
     })
 }
 
-/// The agent serves.
+/// Reports that the service is running.
 pub fn ready() {
     report(ServiceState::Running);
 }

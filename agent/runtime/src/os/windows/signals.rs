@@ -5,7 +5,7 @@ use std::io;
 use std::task::{Context, Poll};
 use tokio::signal::windows::{ctrl_break, ctrl_c, ctrl_close, ctrl_shutdown};
 
-/// With Linux's numbers. Only the first four have a meaning here.
+/// Unix signals, with Linux's numbers. Only the first four have a meaning on Windows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Signal {
     SIGHUP = 1,
@@ -33,7 +33,7 @@ pub const fn is_ignored(_signal: Signal) -> bool {
     false
 }
 
-/// Every event of a console is meant to end a process.
+/// Does nothing: on Windows, every console event is meant to end the process.
 pub const fn survive_harmless() -> io::Result<()> {
     Ok(())
 }
@@ -44,10 +44,12 @@ pub(crate) const fn allow_background_output() {}
 
 type Source = Box<dyn FnMut(&mut Context<'_>) -> Poll<Option<()>> + Send>;
 
-/// While this value exists, its signals do not end the process.
+/// A receiver of signals. While it exists, they do not end the process.
 pub struct Signals(Vec<(Signal, Source)>);
 
 impl Signals {
+    /// Installs handlers for `signals`.
+    ///
     /// # Errors
     /// When a handler cannot be installed.
     pub fn new(signals: &[Signal]) -> io::Result<Self> {
