@@ -27,7 +27,7 @@ pub(super) type Failure = Box<dyn Error + Send + Sync>;
 pub(super) struct Connection {
     sender: Sender,
     driver: Fuse<BoxFuture<'static, hyper::Result<()>>>,
-    /// The server's chain.
+    /// The server's TLS certificate chain; empty without TLS.
     pub(super) certificates: Vec<CertificateDer<'static>>,
 }
 
@@ -39,7 +39,7 @@ enum Sender {
 
 impl Connection {
     pub(super) async fn http1(stream: impl Stream + 'static) -> hyper::Result<Self> {
-        // As Go's client, which checks were written for.
+        // Be as lenient as Go's HTTP client, for which existing checks were written.
         let (sender, driver) = http1::Builder::new()
             .title_case_headers(true)
             .allow_obsolete_multiline_headers_in_responses(true)
@@ -84,7 +84,7 @@ impl Connection {
         }
     }
 
-    /// Whether it is open, and the last response has ended.
+    /// Whether the connection is open, and the last response has ended.
     pub(super) fn is_ready(&mut self) -> bool {
         (&mut self.driver).now_or_never();
         match &self.sender {

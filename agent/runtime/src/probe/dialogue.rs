@@ -25,7 +25,7 @@ pub(super) type DialogueResult = Result<Outcome, (String, Contact)>;
 
 impl Execution<'_> {
     pub(super) async fn check_tcp(&self, address: &str, tls: Option<TlsOptions>, limit: Duration) -> Outcome {
-        // Before the probe's own timeout, which would blame the connection.
+        // End just before the probe's own timeout, whose message would say that connecting has failed.
         let deadline = clock::now() + (limit - limit / 20);
         let dialogue = async {
             let Some(database) = Database::parse(address).map_err(|invalid| Outcome::Failed(invalid.to_string()))?
@@ -55,7 +55,7 @@ impl Execution<'_> {
         }
     }
 
-    /// The inner error says what the greeting was.
+    /// Reads the server's greeting until it matches `expect`. The inner error describes a greeting that does not.
     async fn expect_greeting(
         &self,
         stream: Box<dyn Stream>,
@@ -75,12 +75,12 @@ impl Execution<'_> {
 
     /// Adds the password of the check, or the login that a monitor has for this server.
     fn with_login(&self, mut database: Database, tls: Option<&TlsOptions>) -> Database {
-        // One denial for each of several monitors is enough to lock an account.
+        // Monitors do not log in as the URL's user: one failed login from each of them could lock that account.
         if self.monitor.is_some() {
             database.use_own_user();
         }
 
-        // Others define a monitor's checks, and must not remove the protection of its password.
+        // Check definitions come from others, and must not weaken the TLS that protects a monitor's password.
         let is_verified = tls.is_some_and(|tls| *tls == TlsOptions::default());
         let of_monitor = self.monitor.into_iter().flat_map(|monitor| monitor.logins());
         for login in of_monitor.filter(|login| is_verified || !login.needs_tls()).chain(&self.login) {
@@ -107,7 +107,7 @@ impl Execution<'_> {
     }
 }
 
-/// Holds the dialogue until the response's deadline, or for at most `query_time` after MySQL has accepted the login.
+/// Runs the database's protocol until the deadline, or for at most `query_time` after MySQL has accepted the login.
 pub(super) async fn converse(
     mut response: Response,
     database: &Database,
@@ -135,7 +135,7 @@ pub(super) async fn converse(
         }
     };
 
-    // A replica serves none of a primary's callers, so no minimum may retain it.
+    // Report the wrong role as a closed port, so that a replica is not retained to meet a service's minimum.
     let contact = if has_other_role { Contact::Closed } else { response.contact() };
     response.close().await;
     (result.map_err(|cause| (cause, contact)), login)
@@ -176,7 +176,7 @@ impl Response {
         }
     }
 
-    /// A server that has closed the connection may have sent its reason, so only the next read fails.
+    /// Sends bytes, and ignores errors: a server that has closed may have sent its reason, which the next read returns.
     async fn send(&mut self, bytes: &[u8]) {
         let stream = self.stream.get_mut();
         if stream.write_all(bytes).await.is_ok() {

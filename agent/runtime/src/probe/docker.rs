@@ -34,7 +34,7 @@ impl UnfinishedPrograms {
     }
 }
 
-/// Records its program, if it still has one when it is dropped.
+/// Adds `program` to the unfinished programs if the run is cancelled before the program has ended.
 struct RunGuard<'a> {
     unfinished: &'a UnfinishedPrograms,
     program: Option<Program>,
@@ -105,7 +105,7 @@ async fn exec(
     Ok((code, output))
 }
 
-/// The end of an output, without the headers of its parts.
+/// Reads Docker's multiplexed output, and returns its last `output_max` bytes without the frame headers.
 pub(super) async fn read(
     mut body: impl Body<Data = Bytes, Error = reqwest::Error> + Unpin,
     output_max: usize,

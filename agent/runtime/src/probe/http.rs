@@ -105,7 +105,7 @@ impl Execution<'_> {
         let host = url.host_str().unwrap_or_default();
         let peers = self.resolve(&format!("{host}:{}", url.port_or_known_default().unwrap_or_default()), limit).await?;
 
-        // Other requests must not be repeated when an idle connection fails.
+        // Reuse connections only for safe methods, since a request is repeated if an idle connection fails.
         let keeps_alive = probe.keeps_alive() && request.method().is_safe();
         if keeps_alive {
             request.headers_mut().insert(CONNECTION, HeaderValue::from_static(KEEP_ALIVE));
@@ -142,8 +142,8 @@ impl Execution<'_> {
         Ok(step)
     }
 
-    /// `None` if there is no such connection, or it fails: a server may end an idle one at any time, so only
-    /// a new one can show that the service is unreachable.
+    /// Sends the request on a pooled connection. `None` if there is none or it fails: a server may close an idle
+    /// connection at any time, so only a new one can show that the service is unreachable.
     async fn request_on_idle_connection(
         &self,
         peers: &[SocketAddr],
@@ -155,7 +155,7 @@ impl Execution<'_> {
         let ((mut connection, until), target) = peers.iter().map(|peer| probe.target(url, *peer)).find_map(take)?;
 
         let response = {
-            // If this run times out, the others may be dead too, and each would fail another run.
+            // On a timeout, drop the target's other idle connections: they may be dead too, and would each fail a run.
             let mut guard = ClearGuard { pool: &self.shared.connections, target: Some(&target) };
             let result = connection.send(request).await;
             guard.target = None;
@@ -218,8 +218,8 @@ impl Execution<'_> {
         Ok(connection.drive(receive(response, url, probe)).await)
     }
 
-    /// A monitor uses no proxy, so that `monitor.allow` applies to every connection. Nor does a check with a TLS server name,
-    /// which is meant for one instance behind that name.
+    /// The proxy for `url`, if any. A monitor uses none, so that `monitor.allow` applies to every connection. Nor does
+    /// a check with a TLS server name, which is meant for one instance behind that name.
     fn proxy_for(&self, url: &Url, probe: &HttpProbe<'_>) -> Option<Url> {
         let has_server_name = url.scheme() == "https" && !probe.tls.server_name.is_empty();
         if self.monitor.is_some() || has_server_name { None } else { self.shared.proxies.of(url) }
@@ -251,7 +251,7 @@ impl Execution<'_> {
             }
 
             let mut request = probe.request(&url, &method, &headers)?;
-            // The credentials in a URL are for its own port.
+            // After a redirect, send the first URL's credentials only to the same origin.
             let inherited = || if first.origin() == url.origin() { basic_credentials(&first) } else { None };
             if let Some(credentials) = basic_credentials(&url).or_else(inherited) {
                 request.headers_mut().entry(AUTHORIZATION).or_insert(credentials);
@@ -356,7 +356,7 @@ pub(super) fn name(method: &str, url: &str) -> String {
 enum HeaderError {
     #[error("the check has more than {HEADERS_MAX} headers")]
     TooMany,
-    /// The cause is no `source`, since only the innermost one would be shown.
+    /// An invalid header. The cause is not a `source`, since check outputs show only the innermost error.
     #[error("header {0:?}: {1}")]
     Invalid(String, http::Error),
 }

@@ -9,7 +9,7 @@ use hyper::body::Frame;
 use lictor_base::malformed::Verdict;
 use lictor_local::checks::Outcome;
 
-/// Docker's multiplexed output. How it is cut into pieces makes no difference.
+/// Parses Docker's multiplexed output, and asserts that the result does not depend on how it is split into frames.
 pub fn docker_output(bytes: &[u8]) -> Verdict {
     let [whole, pieces] = [usize::MAX, 3].map(|size| {
         let frames = bytes.chunks(size).map(|piece| Ok(Frame::data(Bytes::copy_from_slice(piece))));
@@ -20,7 +20,7 @@ pub fn docker_output(bytes: &[u8]) -> Verdict {
     whole.map(drop)
 }
 
-/// A gRPC `HealthCheckResponse`. Without a status it never passes.
+/// Parses a gRPC `HealthCheckResponse`, and asserts that it never passes without a `grpc-status`.
 pub fn grpc_health(bytes: &[u8]) -> Verdict {
     let headers = HeaderMap::new();
     let mut trailers = HeaderMap::new();
@@ -46,7 +46,7 @@ pub fn redis_response(bytes: &[u8]) -> Verdict {
     database_response("redis://db", bytes).or(with_login)
 }
 
-/// More bytes never change a result, or what was sent.
+/// Parses a database's response, and asserts that further bytes never change a result or the requests sent so far.
 fn database_response(url: &str, bytes: &[u8]) -> Verdict {
     let database = lictor_local::checks::database::Database::parse(url).ok().flatten().expect("a database");
     let start = database.exchange(&bytes[..bytes.len() / 2]);

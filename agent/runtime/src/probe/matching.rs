@@ -1,7 +1,7 @@
 //! Matches `expect` outside the threads that serve gossip and requests.
 //!
-//! A match can take a second, and cannot be interrupted. So each class of cost has its own queue, where cheap matches never
-//! wait for expensive ones, and each service has one place in each queue.
+//! A match can take a second, and cannot be interrupted. So each cost class has its own queue, where cheap matches
+//! never wait for expensive ones, and a service has at most one match in each queue.
 
 use crate::os::clock;
 use lictor_base::sync::lock;
@@ -16,14 +16,14 @@ use tokio::time::timeout;
 
 static QUEUES: [Semaphore; COST_CLASSES] = [const { Semaphore::const_new(1) }; COST_CLASSES];
 
-/// A service's place in each queue.
+/// One service's semaphores, one for each cost class. Each lets one match at a time into that class's queue.
 type Places = [Semaphore; COST_CLASSES];
 
-/// The places of the services that have a run with a pattern.
+/// The queue slots of each service that has a check with an `expect` pattern in progress.
 #[derive(Debug, Default)]
 pub(super) struct Turns(Mutex<BTreeMap<Arc<str>, Weak<Places>>>);
 
-/// The pattern of one run.
+/// The `expect` pattern of one run of a check, with its service's queue slots.
 pub(super) struct Matcher {
     pattern: Arc<Pattern>,
     places: Arc<Places>,
@@ -47,7 +47,7 @@ impl Matcher {
         self.pattern.as_str()
     }
 
-    /// The error is the outcome if there is no result by the deadline, which says nothing about the target.
+    /// Whether `response` matches. At the deadline, fails with an outcome that does not count against the service.
     pub(super) async fn matches(&self, response: Vec<u8>, deadline: Instant) -> Result<bool, Outcome> {
         let pattern = Arc::clone(&self.pattern);
         let class = pattern.cost_class(&response);

@@ -77,13 +77,13 @@ struct Shared {
     /// The agent's certificates, if checks use them.
     agent_tls: Option<Arc<Tls>>,
     running: Mutex<BTreeMap<Run, oneshot::Sender<()>>>,
-    /// Each configuration holds the tickets of one TLS session.
+    /// Resumable TLS sessions. Each configuration holds the tickets of one session.
     sessions: Pool<Arc<ClientConfig>>,
     connections: Pool<Connection>,
     mysql_accounts: mysql::Accounts,
     turns: Turns,
     expiry: Once,
-    /// Started by the first check that needs it. `None` if that has failed.
+    /// The thread for plain TCP and HTTP checks, started on first use. `None` if starting it has failed.
     thread: OnceLock<Option<RuntimeThread>>,
     docker: docker::UnfinishedPrograms,
     log_limit: OncePerMinute,
@@ -177,7 +177,7 @@ struct Execution<'a> {
     /// Set for the probes of a monitor.
     monitor: Option<&'a MonitorConfig>,
     matcher: Option<Matcher>,
-    /// The database, with its password.
+    /// The database login of the check, with its password.
     login: Option<Database>,
     /// The days that a peer's certificate has left, if it expires soon.
     expiring: OnceLock<u64>,
@@ -185,7 +185,7 @@ struct Execution<'a> {
     is_allowed: AtomicBool,
 }
 
-/// Why a monitor does not connect.
+/// A monitor must not connect to this address.
 #[derive(Debug, thiserror::Error)]
 #[error("{0} is not in monitor.allow")]
 struct NotAllowed(String);
@@ -240,7 +240,7 @@ impl Shared {
         }
 
         let mut outcome = execution.execute(probe, stopped).await;
-        // Other monitors may refuse the address that this one has not even looked up.
+        // A monitor that found no allowed address must not report a port state: other monitors may forbid the address.
         if monitor.is_some() && !execution.is_allowed.load(Ordering::Relaxed) {
             outcome = outcome.with_contact(None);
         }
@@ -282,14 +282,14 @@ impl Execution<'_> {
                 let on_timeout = || Outcome::TimedOut { output: CapturedOutput::default() };
                 let host = crate::net::docker::host();
                 let check = docker::run(&self.shared.docker, &host, &container, &args, output_max);
-                // The probe connects to Docker, and not to the instance.
+                // Report no port state, since the probe connects to Docker and not to the instance.
                 run_with_timeout(timeout, on_timeout, stopped, check).await.with_contact(None)
             }
             Probe::H2ping { address, tls, timeout } => {
                 let check = self.ping_http2(&address, tls.as_ref(), timeout / 2);
                 run_with_timeout(timeout, || timed_out("HTTP2 ping failed", timeout), stopped, check).await
             }
-            // It needs no socket of its own: `EffectRunner` reads the catalog.
+            // Alias checks do not get here: `EffectRunner` reads their status from the catalog.
             Probe::Alias { .. } => Outcome::Stopped,
             // Most healthy UDP services do not answer, so silence until the timeout is a success.
             Probe::Udp { address, timeout } => {
@@ -316,7 +316,7 @@ impl Execution<'_> {
 
     async fn check_udp(&self, address: &str, limit: Duration) -> Outcome {
         let connect = async {
-            // Unlike the service, the name server must not be silent.
+            // Time the look-up out separately: silence from a UDP service passes, but silence from DNS must not.
             let on_timeout = |_| io::Error::other("the look-up of the host timed out");
             let peers = timeout(limit * 3 / 2, lookup_address(address, limit)).await.map_err(on_timeout)??;
             let peer = *peers.first().ok_or_else(|| io::Error::other("no address found for the host"))?;
@@ -340,7 +340,7 @@ async fn windows_service(name: String) -> Outcome {
     let state = tokio::task::spawn_blocking(move || service_manager::state_of(&name)).await;
     match state.map_err(io::Error::from).flatten() {
         Ok((status, state)) => Outcome::Followed { status, output: state.to_owned() },
-        // As in Consul: the service may well be running.
+        // Only a warning, as in Consul: the service may well be running.
         Err(error) => {
             Outcome::Followed { status: Status::Warning, output: format!("in an unknown state: {}", cause(&error)) }
         }
@@ -389,7 +389,7 @@ fn run_with_timeout(
     stopped: oneshot::Receiver<()>,
     check: impl Future<Output = Outcome>,
 ) -> impl Future<Output = Outcome> {
-    // Otherwise every run would allocate and copy the memory of the largest kind of probe, twice.
+    // Box the future, or every run would allocate and copy the memory of the largest kind of probe, twice.
     let check = Box::pin(check);
     async move {
         tokio::select! {

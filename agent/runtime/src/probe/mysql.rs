@@ -1,8 +1,8 @@
 //! The logins of MySQL checks. A denied login counts against its account: MySQL may lock that, or delay each further login
 //! by another second, during which it holds a connection even if the client has gone.
 //!
-//! So a user that was denied is replaced by the check's own, and the checks of one account share one login. That has its own
-//! task, and can outlast the run that began it.
+//! So a user that was denied is replaced by the checks' default user, and the checks of one account share one login.
+//! The login runs in its own task, and can outlast the run that began it.
 
 use super::dialogue::{DialogueResult, End, Response, converse};
 use super::{Execution, failed};
@@ -24,23 +24,23 @@ use std::time::Duration;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::timeout;
 
-/// Beyond this number, the account that was used least recently is forgotten.
+/// Maximum number of remembered accounts. Beyond it, the one that was used least recently is forgotten.
 const ACCOUNTS_MAX: usize = 16 << 10;
-/// How long the first login stays open. Denials before the agent's start may have raised its delay.
+/// Timeout of an account's first login. It is long: denials before the agent's start may have raised MySQL's delay.
 const FIRST_WAIT: Duration = Duration::from_secs(600);
-/// How much longer than the previous login a further one stays open.
+/// Added to the duration of the previous login to get the timeout of the next one.
 const WAIT_MARGIN: Duration = Duration::from_secs(10);
 const WAIT_MAX: Duration = Duration::from_secs(86_400);
-/// The interval and number of the probes that notice a vanished machine meanwhile.
+/// The interval and number of the TCP keepalive probes that notice a dead machine while a login waits.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 const KEEP_ALIVE_PROBES: u32 = 3;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct AccountKey {
-    /// Resolved, since checks may spell one server in several ways.
+    /// The server's resolved address, since checks may spell one server in several ways.
     address: Option<SocketAddr>,
     user: Vec<u8>,
-    /// A monitor must not see the results for an address that it may not connect to.
+    /// Separates monitors from local checks: a monitor must not see results for an address that it may not connect to.
     is_monitored: bool,
 }
 
@@ -69,7 +69,7 @@ impl Accounts {
 
 #[derive(Debug, Default)]
 struct Account {
-    /// Held while a login is open.
+    /// Held during a login, so that an account has only one at a time.
     turn: Arc<tokio::sync::Mutex<()>>,
     history: Mutex<History>,
 }
@@ -80,9 +80,9 @@ struct History {
     /// The number of logins that have ended, and the result of the last.
     logins: u64,
     last: Option<DialogueResult>,
-    /// The result of runs while a login is unanswered. It passes only if a denial may explain the delay.
+    /// The result for runs that time out while a login is pending. It passes only if a denial may explain the delay.
     interim: DialogueResult,
-    /// How long the next login stays open.
+    /// The timeout of the next login.
     wait: Duration,
 }
 
@@ -98,12 +98,12 @@ impl History {
         let sufficient = (duration + WAIT_MARGIN).min(WAIT_MAX);
         match login {
             Login::Unsent => {}
-            // The delay may be longer than expected, and abandoned logins must not pile up.
+            // Double the timeout: MySQL's delay may be longer than expected, and abandoned logins must not pile up.
             Login::Unanswered if duration >= self.wait => {
                 self.interim.clone_from(&result);
                 self.wait = (self.wait * 2).min(WAIT_MAX);
             }
-            // A server that refuses everyone may delay that too.
+            // The connection ended early. Still allow for a delay: a server that refuses all logins may delay that too.
             Login::Unanswered => {
                 self.interim.clone_from(&result);
                 self.wait = self.wait.max(sufficient);
@@ -152,7 +152,7 @@ impl Account {
 }
 
 impl Execution<'_> {
-    /// The outer error is an outcome that says nothing about the server.
+    /// Runs a MySQL check. The outer error is an outcome that says nothing about the server.
     pub(super) async fn check_mysql(
         &self,
         mut database: Database,
@@ -189,7 +189,7 @@ impl Execution<'_> {
             Ok(response) => response,
             Err(error) => return not_connected(error),
         };
-        // Only a server that has sent its greeting gets more time.
+        // Wait for the greeting within the check's deadline. Only the login that follows may take longer.
         while database.exchange(&response.bytes) == database.exchange(&[]) {
             if let Err(end) = response.read_more().await {
                 return Ok(Err((end.to_string(), response.contact())));

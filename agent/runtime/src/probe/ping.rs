@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::net::UdpSocket;
 
 const ADDRESSES_MAX: usize = 4;
-/// A header of 8 bytes, and a payload that identifies the request.
+/// Size of an echo message in bytes: a header of 8, and a payload that identifies the request.
 const ECHO_SIZE: usize = 16;
 
 impl Execution<'_> {

@@ -1,5 +1,5 @@
-//! TLS sessions and open connections that checks use again. Neither shows a certificate, so both rely on a recent full
-//! handshake.
+//! Pools of the TLS sessions and open connections that checks reuse. Reuse does not verify the server's certificate
+//! again, so it is allowed only shortly after a full handshake.
 
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
@@ -14,7 +14,7 @@ use std::time::Duration;
 pub(super) const LIFETIME: Duration = Duration::from_secs(45);
 pub(super) const CAPACITY_MAX: usize = 1024;
 
-/// The checks of one target share their items.
+/// The key of a pool. Checks with the same target share their sessions and connections.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Target {
     pub(super) address: SocketAddr,
@@ -31,7 +31,7 @@ pub(super) struct Pool<T> {
 
 #[derive(Debug)]
 struct Idle<T> {
-    /// In the order of their last use: the ticket of the latest session may not have arrived yet.
+    /// Least recently used first, since the ticket of the latest TLS session may not have arrived yet.
     items: HashMap<Target, VecDeque<(T, Instant)>>,
     count: usize,
 }
@@ -75,7 +75,7 @@ impl<T> Pool<T> {
     }
 }
 
-/// Clears a target when it is dropped, unless `target` was reset.
+/// Removes all pooled items of `target` on drop, unless that field was set to `None`.
 pub(super) struct ClearGuard<'a, T> {
     pub(super) pool: &'a Pool<T>,
     pub(super) target: Option<&'a Target>,

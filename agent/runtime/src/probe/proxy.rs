@@ -34,7 +34,7 @@ enum Exception {
     All,
     Network(IpNet),
     Address(IpAddr, Option<u16>),
-    /// With its leading dot. `matches_apex`: the entry matches the domain too, not only its subdomains.
+    /// A domain; `suffix` has a leading dot. `matches_apex`: the entry matches the domain too, not only its subdomains.
     Domain {
         suffix: String,
         matches_apex: bool,
@@ -132,7 +132,7 @@ impl Service<Uri> for Connector {
     }
 }
 
-/// The scheme may be left out.
+/// Parses the URL of a proxy. Without a scheme, it is HTTP.
 fn proxy(text: &str) -> Option<Url> {
     let text = &*lictor_config::dial::with_host(text);
     let whole = Url::parse(text).ok().filter(Url::has_host);

@@ -13,7 +13,7 @@ pub(super) struct Redirect {
 }
 
 impl Redirect {
-    /// A response with an empty `Location` is final.
+    /// The redirect in a response, if any. A response with an empty `Location` is final.
     pub(super) fn of<B>(from: &Url, response: &Response<B>) -> Option<Self> {
         let location =
             response.headers().get(LOCATION).filter(|to| !to.is_empty() && response.status().is_redirection())?;
@@ -37,7 +37,7 @@ impl Redirect {
             }
         }
         let has_moved = loses_tls || authority(to) != authority(from);
-        // A server that redirects to the very same URL wants to be called by that name.
+        // Drop a custom `Host` also if the server redirects to the very same URL: it expects the URL's own host name.
         if has_moved || (self.is_absolute && to == from) {
             headers.remove(HOST);
         }

@@ -25,7 +25,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// A certificate with more days left is not reported, however long its life.
+/// A certificate with more days left than this is never reported as expiring, however long its lifetime.
 const EXPIRY_DAYS_MAX: u64 = 30;
 
 /// The `host:port` by which a server at this address is named in TLS and HTTP.
@@ -110,7 +110,7 @@ impl Execution<'_> {
         let (_, connection) = secured.get_ref();
         let is_lasting = connection.handshake_kind() == Some(HandshakeKind::Resumed)
             || connection.peer_certificates().is_some_and(|chain| outlasts_sessions(chain, clock::unix_ms()));
-        // The agent's own certificates can be reloaded or revoked at any time.
+        // With `enable_agent_tls_for_checks`, reuse nothing: the agent's certificates can be reloaded or revoked.
         if !is_lasting || self.shared.agent_tls.is_some() {
             return Ok((secured, None));
         }
@@ -136,7 +136,7 @@ impl Execution<'_> {
         let now = clock::unix_ms() / 1000;
         let days_left = |(position, certificate): (usize, &CertificateDer<'_>)| {
             let dates @ (_, end) = lictor_pki::validity(certificate)?;
-            // Servers go on sending expired intermediates that no client uses.
+            // Report an expired leaf, but no expired intermediate: servers go on sending ones that no client uses.
             let is_expiring = if end <= now { position == 0 } else { crate::tls::expires_soon(dates, now) };
             is_expiring.then(|| end.saturating_sub(now).div_ceil(86_400))
         };
@@ -146,7 +146,8 @@ impl Execution<'_> {
         }
     }
 
-    /// With `enable_agent_tls_for_checks`, the agent's certificate is presented, and its CAs replace the machine's.
+    /// A check's TLS configuration. With `enable_agent_tls_for_checks`, the agent's certificate is presented, and its
+    /// CAs replace the machine's.
     pub(super) fn tls_config(&self, tls: &TlsOptions, protocols: &[&str]) -> ClientConfig {
         let (authorities, identity) = self.shared.agent_tls.as_deref().map(Tls::as_client).unwrap_or_default();
         let trust = match (tls.skip_verify, authorities.is_empty()) {
