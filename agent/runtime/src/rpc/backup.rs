@@ -18,7 +18,7 @@ use lictor_dispatch::forward::CALL_TIMEOUT;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// In a refusal: `true` if the client's token is the cause, else `false`. The status is 403 in both cases.
+/// A header of a refused backup: `true` if the client's token is the cause, else `false`. The status is always 403.
 pub(crate) const DENIED: &str = "x-lictor-denied";
 /// Maximum time of a restore with its upload. The pings of the connection notice a lost server sooner.
 const RESTORE_TIMEOUT: Duration = Duration::from_hours(2);
@@ -57,7 +57,7 @@ impl Client {
         })
     }
 
-    /// As [`Client::save`], for the paths that lead to another datacenter.
+    /// As [`Client::save`], but sends `body` to `path`, an endpoint that leads to another datacenter.
     pub(crate) async fn save_by(&self, to: SocketAddr, path: &'static str, body: Bytes) -> Result<Backup, BackupError> {
         let kind = if rpc::wan::is_remote(path) { ConnectionKind::Remote } else { ConnectionKind::Bulk };
         begin_backup(self.connect_for(to, kind).await?.sender, path, body, CALL_TIMEOUT).await

@@ -23,7 +23,7 @@ use tokio::sync::oneshot;
 
 /// Maximum number of calls in a batch.
 pub(crate) const CALLS_MAX: usize = 32;
-/// How often a batch in progress looks whether it still has a caller.
+/// How often a batch in progress checks whether any caller still waits for it.
 const ABANDON_INTERVAL: Duration = Duration::from_millis(100);
 
 static BUSY: LazyLock<Bytes> = LazyLock::new(|| rpc::encode(&Answered::Unserved(Unserved::Busy)));
@@ -46,7 +46,7 @@ impl PendingBatches {
 }
 
 impl Client {
-    /// Sends a small call in a batch, while others are in progress. `None`: it had no effect, and must be sent alone.
+    /// Sends a small call in a batch if its connection is busy. `None`: the call had no effect, and must be sent alone.
     pub(super) async fn try_batch(
         self: &Arc<Self>,
         pooled: &PooledConnection,
@@ -54,13 +54,13 @@ impl Client {
     ) -> Option<Result<RpcResponse, RpcError>> {
         let is_small_call =
             request.path == "/call" && request.to.kind == ConnectionKind::Bulk && request.body.len() <= MESSAGE_MAX;
-        // The list of connections and this call hold two references.
+        // The pool and this call hold two references, so any further one is another call in progress.
         let is_busy = Arc::strong_count(pooled) > 2;
         if !is_small_call || !is_busy || pooled.get()?.is_err() {
             return None;
         }
         match self.enqueue(request.to.server, request.body.clone(), request.timeout).await {
-            // These may be due to the batch.
+            // These refusals may apply only to batches, so let the caller send the call alone.
             Ok(RpcResponse { body: Ok(body), .. }) if body == *BUSY => None,
             Err(RpcError::Denied(_) | RpcError::Unserved(_)) => None,
             result => Some(result),
@@ -87,7 +87,7 @@ impl Client {
     }
 
     async fn flush(self: Arc<Self>, to: SocketAddr) {
-        // Requests that have arrived already get their turn first.
+        // Yield first, so that other requests that are ready can join the batch.
         tokio::task::yield_now().await;
         let mut queue = self.batches.lock().remove(&to).unwrap_or_default();
         while queue.len() > CALLS_MAX {
@@ -96,7 +96,7 @@ impl Client {
         self.send_batch(to, queue).await;
     }
 
-    /// A call that gets no response here counts as lost. All have the longest timeout among them.
+    /// Sends a batch with the longest timeout of its calls. A call that gets no response counts as lost.
     async fn send_batch(self: Arc<Self>, to: SocketAddr, batch: Vec<PendingCall>) {
         let timeout = batch.iter().map(|call| call.timeout).max().unwrap_or_default();
         let mut body = Vec::with_capacity(batch.iter().map(|call| 4 + call.request.len()).sum());

@@ -1,7 +1,7 @@
 //! Probes the server port of a member that claims to be a server.
 //!
-//! The probe is an empty stream of consensus messages, which every release understands. TLS proves the certificate, the
-//! greeting is refused for another cluster, and the stream for another log store.
+//! The probe is an empty stream of consensus messages, which every release understands. TLS verifies the certificate.
+//! The server refuses the greeting if it is in another cluster, and the stream if it has another log store.
 
 use super::client::Client;
 use crate::body::frame;
@@ -32,7 +32,7 @@ pub(crate) fn configure(handle: &Handle, config: &TlsConfig, tls: &Arc<Tls>) -> 
     Ok(())
 }
 
-/// Reports the claim to the agent if it holds. The agent repeats probes that report nothing.
+/// Probes the member, and notifies the state machine if its claim holds. Otherwise the state machine asks again.
 pub(crate) async fn confirm(claim: ServerClaim, client: Arc<Client>, handle: Arc<Handle>) {
     let Some(tls) = handle.probe_tls.load_full() else { return };
 
@@ -51,7 +51,7 @@ pub(crate) async fn confirm(claim: ServerClaim, client: Arc<Client>, handle: Arc
         return tracing::debug!("{} is not confirmed as a server: {response:?}", claim.address);
     }
 
-    // A server without a cluster accepts any greeting.
+    // A server of a later cluster generation must refuse our cluster's ID. One without a cluster accepts any.
     if let Some(ours) = claim.supersedes
         && !matches!(probe(ours).await, Err(Failed::Refused(_)))
     {

@@ -54,15 +54,15 @@ const REASON_MAX: usize = 4096;
 const ENROLMENT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum time for each handshake of a connection; after it the server counts as unreachable.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
-/// How often the connection of a waiting call is probed, to notice a silent loss.
+/// How often a connection with a pending call is pinged, to notice that it is dead.
 const KEEP_ALIVE: Duration = Duration::from_secs(3);
-/// The same for a client agent's own requests. It is longer than the interval of heartbeats, which replace the pings.
+/// The ping interval for a client agent's own requests. Heartbeats come more often, and so make pings unnecessary.
 const OWN_KEEP_ALIVE: Duration = Duration::from_secs(5);
-/// A ping waits behind what the kernel and TLS have accepted of an upload.
+/// Ping timeout for other datacenters. It is long, since a ping queues behind the buffered part of an upload.
 const REMOTE_PING_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of unread bytes of one response.
 const STREAM_WINDOW: u32 = 250 << 10;
-/// The largest that HTTP/2 allows, so that responses that wait for memory leave room for the others.
+/// The HTTP/2 connection window: the largest allowed, so that responses waiting for memory do not block the others.
 const CONNECTION_WINDOW: u32 = (1 << 31) - 1;
 const _: () = assert!(STREAM_WINDOW as usize * CALLS_MAX < CONNECTION_WINDOW as usize);
 
@@ -76,16 +76,16 @@ pub struct Client {
     pub(crate) tls: Arc<Tls>,
     /// The local address to connect from.
     source: Option<IpAddr>,
-    /// Each connection holds a weak reference to it, so replacing it ends all connections.
+    /// Each connection holds a weak reference to this value, so replacing it ends all connections.
     permit: ArcSwap<()>,
-    /// A request was sent, and got no response.
+    /// Notified when a request was sent, and got no response.
     pub(crate) response_lost: Notify,
     pub(super) pool: Arc<ConnectionPool>,
     pub(super) batches: PendingBatches,
     /// Limits the memory of large responses.
     pub(super) responses: Budget,
     pub(crate) state: OnceLock<Arc<State>>,
-    /// The gossip keys until there is a state.
+    /// The gossip keys to use until `state` is set.
     first_keys: Vec<Key>,
     /// The source of the agent's own token.
     pub(crate) resolver: OnceLock<Arc<TokenResolver>>,
@@ -93,10 +93,10 @@ pub struct Client {
     pub(super) envelopes: Mutex<HashMap<StreamKey, Stream>>,
     /// The number of the next stream of consensus messages.
     pub(super) streams: AtomicU64,
-    /// Where those streams run; without it, on the caller's runtime.
+    /// The runtime of the consensus streams. While it is unset, they run on the caller's runtime.
     pub(super) consensus_runtime: OnceLock<tokio::runtime::Handle>,
     engine_id: OnceLock<EngineId>,
-    /// A `/hello` has failed: this agent's certificate may no longer be accepted.
+    /// Notified when a `/hello` has failed: this agent's certificate may no longer be accepted.
     pub hello_failed: Notify,
 }
 
@@ -157,7 +157,7 @@ impl Client {
 
         let challenge = tokio::time::timeout(timeout, whole(response.into_body(), MESSAGE_MAX)).await?;
         let challenge = challenge.ok().and_then(|body| rpc::decode(&body).ok()).unwrap_or_default();
-        // A server's token is no credential here, and would admit its recipient as a server.
+        // A server sends no token: it is no credential here, and the recipient could use it to join as a server.
         let resolver = if self.engine().is_some() { None } else { self.resolver.get() };
         let token = resolver.map(|resolver| resolver.tokens().for_agent().clone()).unwrap_or_default();
         let header = Credentials::new(challenge, &self.keys(), token).to_header();
@@ -212,7 +212,7 @@ impl Client {
         let _ = self.engine_id.set(engine_id);
     }
 
-    /// The engine of this server.
+    /// This server's consensus engine ID. `None` on a client agent.
     pub(crate) fn engine(&self) -> Option<EngineId> {
         self.engine_id.get().copied()
     }
@@ -243,7 +243,7 @@ impl Client {
         let response =
             self.send_with_credentials(&mut sender, hello, CONNECT_TIMEOUT + self.timeout_extension(kind)).await;
 
-        // A slow or busy server has not rejected the certificate, and a renewal would add to its load.
+        // Leave `hello_failed` alone for a slow or busy server: a certificate renewal would only add to its load.
         let is_busy = |response: &Response<_>| response.status() == StatusCode::SERVICE_UNAVAILABLE;
         let response = response.ok().filter(|response| !response.as_ref().is_ok_and(is_busy)).ok_or(Failed::NotSent)?;
         let response_body = first_response(response).await.map_err(|error| {
@@ -253,7 +253,7 @@ impl Client {
                 return failure;
             }
 
-            // A certificate from the servers is renewed now, which requests may wait for. The renewal may fail, too.
+            // The certificate is being renewed, so let requests retry. Record the refusal in case the renewal fails.
             if let (Some(state), Failed::Refused(reason)) = (self.state.get(), failure) {
                 *lock(&state.certificate_refusal) = Some((clock::now(), to, reason));
             }
@@ -355,7 +355,7 @@ impl Client {
         let is_proxy = |address| self.state.get().is_some_and(|state| state.servers().lock().is_proxy(address));
         let stream = match connect(timeout).await {
             Ok(stream) => stream,
-            // Without a working server, it accepts connections and closes them.
+            // A load balancer without a working server behind it accepts connections and closes them.
             Err(ConnectError::Handshake { to, cause }) if cause.kind() != ErrorKind::InvalidData && is_proxy(to) => {
                 return Err(Failed::NotSent);
             }
@@ -375,7 +375,7 @@ impl Client {
             .timer(TokioTimer::new())
             .keep_alive_interval(if kind == ConnectionKind::Shared { OWN_KEEP_ALIVE } else { KEEP_ALIVE })
             .keep_alive_timeout(ping_timeout)
-            // The many idle connections of client agents are left to TCP, whose probes wake no process.
+            // Only servers ping idle connections. The many client agents use TCP keepalive, which wakes no process.
             .keep_alive_while_idle(self.engine().is_some())
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW)
@@ -397,11 +397,11 @@ impl Client {
         pooled: &'a PooledConnection,
         to: ConnectionKey,
     ) -> Result<&'a ServerConnection, Failed> {
-        // Boxed, since it is rare and large.
+        // Box the future, since connecting is rare and its state is large.
         pooled.get_or_init(|| Box::pin(self.connect_for(to.server, to.kind))).await.as_ref().map_err(Failed::clone)
     }
 
-    /// Sends a bootstrap message. A lost one is made up for by the next.
+    /// Sends a bootstrap message. A lost one needs no retry, since the next one supersedes it.
     pub(crate) async fn bootstrap(&self, to: SocketAddr, message: &BootstrapMessage) -> Result<(), Failed> {
         self.request(to, &EncodedRequest("/bootstrap", message.encode()), CONNECT_TIMEOUT).await.map(drop)
     }

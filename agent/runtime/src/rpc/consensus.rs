@@ -1,6 +1,6 @@
-//! The messages of consensus: two long-lived streams to each peer, and a connection for each snapshot. One stream carries
-//! log entries, so that heartbeats do not wait behind them. The streams have a thread of their own, which no client
-//! delays, and which a message wakes alone.
+//! Sends consensus messages: over two long-lived streams to each peer, and a new connection for each snapshot. Log
+//! entries have their own stream, so that heartbeats do not wait behind them. The streams run on a dedicated thread, so
+//! that client requests do not delay them, and a message wakes only that thread.
 
 use super::client::{Client, post};
 use super::pool::ServerConnection;
@@ -31,10 +31,10 @@ use tokio::sync::mpsc;
 /// Maximum number and total size of messages queued for a slow peer; further ones are dropped, as a network would.
 const ENVELOPES_MAX: usize = 4096;
 const ENVELOPES_BYTES_MAX: usize = 128 << 20;
-/// Maximum number of queued chunks of a store.
+/// Maximum number of queued chunks of a snapshot.
 const CHUNKS_MAX: usize = 8;
 
-/// A consensus peer, and whether the stream to it carries bulk ([`Envelope::is_bulk`]).
+/// A consensus peer, and whether this is its stream for large messages ([`Envelope::is_bulk`]).
 pub(super) type StreamKey = (EngineId, bool);
 
 /// Queue of messages to one peer.
@@ -66,8 +66,8 @@ impl Client {
         Ok(thread)
     }
 
-    /// Sender and receiver of a message: the address may belong to another engine by now, for example after the
-    /// server's data directory was emptied.
+    /// Encodes the engine IDs of sender and receiver, with which a stream begins. The address alone is not enough: it
+    /// may belong to another engine by now, for example after the server's data directory was emptied.
     fn signature(&self, to: EngineId) -> Bytes {
         rpc::encode(&Signature { from: self.engine().unwrap_or_default(), to })
     }

@@ -26,7 +26,7 @@ impl Client {
     pub(crate) async fn exchange(self: &Arc<Self>, request: RpcRequest) -> Result<RpcResponse, RpcError> {
         // Held until the response is complete: its references count the requests on the connection.
         let pooled = self.pool.get(request.to);
-        // Boxed, as most requests of a busy agent need neither of the others.
+        // Box the last two branches, since most requests of a busy agent are batched.
         if let Some(result) = self.try_batch(&pooled, &request).await {
             result
         } else if request.to.kind == ConnectionKind::Remote {
@@ -61,7 +61,7 @@ impl Client {
         let is_call = request.path == "/call";
         let receive = |response: RpcResponse<Incoming>| async move {
             let body = match response.body {
-                // The agent's own requests must not wait for the memory that its clients hold.
+                // Only clients' calls reserve memory: the agent's own requests must not wait for what its clients hold.
                 Ok(body) => Ok(self.receive(if is_call { body.size_hint().lower() } else { 0 }, body).await?),
                 Err(refusal) => Err(refusal),
             };
@@ -121,7 +121,7 @@ impl Client {
         Ok(reservation.cover(body))
     }
 
-    /// The body of the response has no timeout: the caller gives up when the server is silent.
+    /// Sends a request to another datacenter. The response body has no timeout: the caller detects a silent server.
     async fn exchange_remote(&self, pooled: &PooledConnection, request: RpcRequest) -> Result<RpcResponse, RpcError> {
         let server = request.to.server;
         let is_upload = request.body.len() > pacing::SLICE;
@@ -143,7 +143,7 @@ impl Client {
         }
     }
 
-    /// A server sends nothing while it receives an upload, and the usual probes wait behind that.
+    /// Probes a server on a separate connection during an upload, which delays the usual probes and all responses.
     async fn probe_separately(&self, server: SocketAddr) -> Infallible {
         let to = ConnectionKey { server, kind: ConnectionKind::RemoteProbe };
         let probe = EncodedRequest(wan::REQUEST, rpc::encode(&wan::Request::Probe));

@@ -19,14 +19,14 @@ use tokio::sync::OnceCell;
 /// that no call waits for a free stream.
 pub(super) const CALLS_MAX: usize = 8192;
 
-/// An open connection, and what the server at its end serves.
+/// An open connection, and the RPC paths that its server supports.
 #[derive(Clone, Debug)]
 pub(super) struct ServerConnection {
     pub(super) sender: Sender,
     pub(super) paths: Arc<Paths>,
-    /// Only to another datacenter.
+    /// Lets small messages overtake large ones. Only connections to another datacenter have one.
     pub(super) pacer: Option<Pacer>,
-    /// A large update of the subscription is arriving, behind which a response would have to wait.
+    /// Set while a large subscription update is arriving, behind which a response would have to wait.
     pub(super) is_congested: Arc<AtomicBool>,
 }
 
@@ -41,7 +41,6 @@ impl ServerConnection {
 /// the calls.
 pub(super) type PooledConnection = Arc<OnceCell<Result<ServerConnection, Failed>>>;
 
-/// All shared connections.
 #[derive(Debug, Default)]
 pub(super) struct ConnectionPool(Mutex<BTreeMap<ConnectionKey, Connections>>);
 
@@ -51,7 +50,7 @@ struct Connections {
     last_used: Instant,
 }
 
-/// Whether it is open, or being opened by a caller that still waits for it.
+/// Whether a connection is open, or is being opened by a caller that still waits for it.
 fn is_usable(pooled: &PooledConnection) -> bool {
     match pooled.get() {
         Some(Ok(connection)) => !connection.sender.is_closed(),
@@ -98,7 +97,7 @@ impl ConnectionPool {
             .collect()
     }
 
-    /// Gives a connection no further calls. It closes when those that it has are answered.
+    /// Removes a connection from the pool. It closes once its pending calls have their responses.
     pub(super) fn remove(&self, pooled: &PooledConnection) {
         for connections in lock(&self.0).values_mut() {
             connections.all.retain(|other| !Arc::ptr_eq(other, pooled));
@@ -118,7 +117,7 @@ impl ConnectionPool {
         pool.insert(ConnectionKey { server, kind: ConnectionKind::Shared }, spare);
     }
 
-    /// Closes the connections that have had no call for their idle timeout. Calls that are still open count as of now.
+    /// Closes the connections that have been unused for their idle timeout. One with a pending call is in use.
     pub(super) fn close_idle(&self, now: Instant, timing: Timing) {
         lock(&self.0).retain(|key, connections| {
             if connections.all.iter().any(|pooled| Arc::strong_count(pooled) > 1) {

@@ -1,4 +1,4 @@
-//! Connections that can all be ended at once, with the requests that wait on them. They also report what arrives.
+//! Connections that can all be aborted at once, with their pending requests. They also record when data arrives.
 
 use crate::os::clock;
 use lictor_api::rpc::transport::ConnectionKey;
@@ -14,11 +14,11 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 /// client's handshake, and HTTP/2 does not pass that error on.
 pub(super) type TlsFailure = Arc<OnceLock<String>>;
 
-/// Fails once `permit` is gone. On an idle connection, the next keep-alive ping notices that.
+/// A stream that fails once `permit` is dropped. On an idle connection, the next keep-alive ping notices that.
 pub(super) struct RevocableStream<S> {
     pub(super) stream: S,
     pub(super) permit: Weak<()>,
-    /// Arriving bytes show that a server is not silent, while responses queue on a slow link.
+    /// Where to record the arrival of bytes, which shows that a server is alive while responses queue on a slow link.
     pub(super) observer: Option<(Arc<State>, ConnectionKey)>,
     pub(super) tls_failure: TlsFailure,
     /// Whether a write has yielded since the last flush.
@@ -34,7 +34,7 @@ impl<S: Unpin> RevocableStream<S> {
         }
     }
 
-    /// hyper queues a request's body only once its head is about to be written. After one yield, both share a packet.
+    /// Yields once before a write, so that hyper can queue a request's body and send it in one packet with the head.
     fn yield_once(&mut self, context: &Context<'_>) -> Poll<()> {
         if std::mem::replace(&mut self.has_yielded, true) {
             return Poll::Ready(());

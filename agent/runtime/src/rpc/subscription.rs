@@ -36,7 +36,7 @@ pub struct Stream {
 /// Keeps a connection in the pool for as long as its subscription lasts.
 struct PoolEntry {
     pool: Arc<ConnectionPool>,
-    /// `None` if it may stay there.
+    /// The connection to remove from the pool on drop. `None` if it may stay there.
     pooled: Option<PooledConnection>,
 }
 
@@ -86,7 +86,7 @@ impl Client {
         };
         let timeout = TIMEOUT + self.timeout_extension(to.kind);
         let body = tokio::time::timeout(timeout, accepted).await.unwrap_or(Err(RpcError::Lost));
-        // A busy server must not get another handshake for each attempt.
+        // After a refusal, keep the connection pooled, so that retries cost a busy server no further handshakes.
         if matches!(body, Err(RpcError::Unserved(_) | RpcError::Denied(_))) {
             entry.pooled = None;
         }

@@ -17,14 +17,14 @@ use tokio::sync::Semaphore;
 
 /// Maximum number of requests served at the same time.
 const REQUESTS_MAX: usize = 256;
-/// Maximum size of the lists of members that are being received, and of those that are being sent.
+/// Maximum total size of the member lists that are being received, and of those being sent, in bytes.
 const LIST_BYTES_MAX: usize = 32 << 20;
-/// Bodies up to this size do not count as lists, so that probes and joins never wait for those.
+/// Bodies of up to this many bytes are exempt from `LIST_BYTES_MAX`, so that probes and joins never wait for memory.
 const SHORT_BODY_MAX: u32 = 64 << 10;
-/// Longer than any packet that lictor sends, so that foreign ones are recognised by their length.
+/// Size of the receive buffer in bytes. lictor's packets are shorter, so foreign ones are recognised by their length.
 const PACKET_MAX: usize = 2048;
 
-/// The bytes that are left for lists, in each direction.
+/// The remaining memory for member lists in each direction, with one permit for each byte.
 struct ListMemory {
     requests: Semaphore,
     responses: Semaphore,
@@ -42,7 +42,7 @@ pub(crate) async fn receive_in(pool: Pool, socket: UdpSocket, handle: Arc<Handle
     };
     let mut buffer = vec![0; PACKET_MAX];
     loop {
-        // Such an error reports the closed port of another member; this socket still works.
+        // A receive error only reports another member's closed port (ICMP); this socket still works.
         let Ok((length, from)) = socket.receive(&mut buffer).await else { continue };
         handle.meter.count(Metric::UdpReceived, length);
         let bytes = Bytes::copy_from_slice(&buffer[..length]);
@@ -99,7 +99,7 @@ async fn request(
     drop(received);
 
     let length = u32::try_from(response.len()).map_err(io::Error::other)?;
-    // To wait for room would hold the memory as well. The caller tries again.
+    // Fail rather than wait for memory, since a waiting response would occupy it too. The caller retries.
     let _sent = memory.responses.try_acquire_many(list_bytes(length)).map_err(io::Error::other)?;
     handle.meter.count(Metric::TcpSent, response.len());
     write_frame(&mut stream, &response).await

@@ -13,7 +13,7 @@ use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::sync::Arc;
 use tokio::task::JoinSet;
 
-/// The port, bound but not yet served.
+/// The WAN gossip port, bound but not yet served.
 pub(crate) struct WanListener {
     tcp: Vec<TcpListener>,
     udp: UdpSocket,

@@ -30,11 +30,11 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 const ADS: &str = "envoy.service.discovery.v3.AggregatedDiscoveryService";
 const DELTA: &str = "DeltaAggregatedResources";
-/// Each proxy, and each target of a gRPC client, needs one connection and one stream.
+/// Maximum number of gRPC connections. Each proxy, and each target of a gRPC client, needs one with one stream.
 const CONNECTIONS_MAX: usize = 4096;
 const STREAMS_MAX: usize = 4096;
 const STREAMS_PER_CONNECTION: u32 = 16;
-/// In bytes, for headers and for what a stream may send ahead.
+/// Maximum size of a request's headers, and the flow-control window of a stream, in bytes.
 const BUFFER_SIZE: u32 = 64 << 10;
 /// A connection is checked this often, and closed if it has no stream.
 const IDLE_CHECK: Duration = Duration::from_secs(30);
@@ -43,10 +43,10 @@ const REFUSAL_DELAY: Duration = Duration::from_secs(1);
 
 type Body = UnsyncBoxBody<Bytes, Infallible>;
 
-/// Each stream of a connection holds a reference, so that their number is known.
+/// An open gRPC connection. Each of its streams holds an `Arc` to it, so the reference count shows if it is idle.
 struct Connection {
     _permit: OwnedSemaphorePermit,
-    /// Makes the client connect anew, which a load balancer may send to another server.
+    /// Triggers a GOAWAY, so that the client reconnects and a load balancer can choose another server.
     go_away: Notify,
 }
 

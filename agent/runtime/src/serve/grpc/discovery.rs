@@ -27,23 +27,23 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Interval;
 
-/// The watched targets of all streams. Each may need a blocking query.
+/// Limits the xDS targets that all streams watch together, since each may need a blocking query.
 static TARGETS: Quota = Quota::new(20_480);
 /// Maximum number of streams that watch nothing, so that callers without any permission cannot use up all streams.
 const IDLE_MAX: usize = 256;
 static IDLE: Semaphore = Semaphore::const_new(IDLE_MAX);
-/// The tokens that were deleted or have expired under a stream, the latest first.
+/// Hashes of the tokens that were deleted or expired while a stream used them, the latest first.
 static LOST_TOKENS: Mutex<VecDeque<u64>> = Mutex::new(VecDeque::new());
 const LOST_TOKENS_MAX: usize = 64;
 
 #[derive(PartialEq)]
 struct StreamPermissions {
     granted: Permissions,
-    /// Whether they are the token's own, and not a substitute during an outage.
+    /// Whether `granted` are the token's real permissions, and not a substitute during an outage.
     are_known: bool,
 }
 
-/// The endpoints for a name, if they are known.
+/// A stream of target names with their current endpoints; `None` while those are unknown.
 type Updates = BoxStream<'static, (String, Option<Endpoints>)>;
 
 pub(super) struct DiscoveryStream {
@@ -53,14 +53,14 @@ pub(super) struct DiscoveryStream {
     live_settings: Arc<ArcSwap<Settings>>,
     settings: Arc<Settings>,
     token: Secret,
-    /// `None` before the first request.
+    /// The permissions of the stream's token. `None` before the first request.
     permissions: Option<StreamPermissions>,
     body: Incoming,
     session: Session,
     updates: SelectAll<Updates>,
-    /// One for each watch.
+    /// One unit of the `TARGETS` quota for each watched target.
     shares: Vec<Share>,
-    /// Without a watch, one of [`IDLE`] from the next tick on.
+    /// A permit of [`IDLE`], which the stream must hold from its next tick on while it watches nothing.
     idle_permit: Option<SemaphorePermit<'static>>,
     /// Whether endpoints were not sent, because the client may have newer ones.
     has_withheld: bool,
@@ -219,7 +219,7 @@ impl DiscoveryStream {
         updates.boxed()
     }
 
-    /// Only a client that may read a service can raise a condition about it.
+    /// Raises a condition if the client rejects endpoints, but only for a service that its token may read.
     fn report_rejections(&self, granted: &Permissions) {
         let is_readable =
             |name| Target::parse(name, &self.settings).is_some_and(|target| granted.service_read(target.service()));
@@ -232,7 +232,7 @@ impl DiscoveryStream {
         }));
     }
 
-    /// Only a token that has read a service here can raise the condition. The client's retries keep it up.
+    /// Raises a condition for a deleted or expired token, if it has watched a service here. Each retry renews it.
     fn report_lost_token(&self) {
         let token = token_hash(&self.token);
         let mut lost = lock(&LOST_TOKENS);

@@ -65,7 +65,7 @@ pub(crate) struct Listeners {
 }
 
 impl Listeners {
-    /// An address that cannot be bound gets a warning: an agent works without gRPC.
+    /// Binds the gRPC addresses. A failure is only a warning, since an agent works without gRPC.
     pub(crate) fn bind(resolved: &Resolved, config: GrpcConfig) -> Self {
         let bind = |addresses: Vec<HttpAddr>, encrypted| {
             let bound = addresses.into_iter().map(|address| Listener::bind(address, encrypted, resolved));
@@ -75,7 +75,7 @@ impl Listeners {
         Self { plain: bind(config.plain_addresses(), false), encrypted: bind(config.tls_addresses(), true), config }
     }
 
-    /// Schedulers place proxies wherever `agent/self` names a gRPC port, so it must not name one that is closed.
+    /// Removes from `ports` the gRPC ports that are not bound: schedulers place proxies where `agent/self` names one.
     pub(crate) fn remove_closed_ports(&self, ports: &mut Ports) {
         if self.plain.is_empty() {
             ports.grpc = None;

@@ -14,7 +14,7 @@ use std::sync::Mutex;
 /// How many tokens one request tries. The watch then continues with the others after its backoff.
 const ATTEMPTS_MAX: usize = 3;
 
-/// Each token with the ID of its stream. The first is used.
+/// The tokens that shared watches may use, each with the ID of its xDS stream. Requests use the first one.
 #[derive(Default)]
 pub(super) struct TokenPool(Mutex<Vec<(u64, Secret)>>);
 
@@ -25,7 +25,7 @@ impl TokenPool {
             && caller.may.reads_all(acl::Resource::Node)
     }
 
-    /// In another datacenter, a token may have other permissions.
+    /// Whether a shared watch may read `resource`. Not instances in other datacenters, where permissions may differ.
     pub(super) const fn serves(resource: &Resource) -> bool {
         matches!(resource, Resource::Chain { .. } | Resource::Instances { connect: true, datacenter: None, .. })
     }
@@ -40,7 +40,8 @@ impl TokenPool {
         tokens.extend(token.map(|token| (stream, token)));
     }
 
-    /// A token can lose permissions before its stream notices. Its responses must not reach the other proxies.
+    /// Sends a request with the first token that gets a complete response. A token can lose permissions before its
+    /// stream notices, and its refused or filtered responses must not reach the other proxies.
     pub(super) async fn send<F: Future<Output = Response>>(
         &self,
         send: impl Fn(Secret) -> F,

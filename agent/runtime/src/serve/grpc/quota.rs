@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::{LazyLock, Mutex};
 
-/// How many shares a token may hold for each that is free.
+/// A token gets another unit of the quota only while it holds fewer than this many times the free units.
 const RATIO: usize = 4;
 
-/// Tokens are told apart by a hash, so that no secret is compared.
+/// A hash that identifies a token, so that no secrets are compared.
 pub(super) fn token_hash(token: &Secret) -> u64 {
     static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
     HASHER.hash_one(token.reveal())
@@ -22,7 +22,7 @@ struct Usage {
     held: BTreeMap<u64, usize>,
 }
 
-/// Returns to its quota when it is dropped.
+/// One unit of a `Quota`, released on drop.
 pub(super) struct Share {
     quota: &'static Quota,
     holder: u64,

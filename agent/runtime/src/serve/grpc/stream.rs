@@ -31,7 +31,8 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 /// How often the token is checked again. It is also the time allowed for the first request.
 const AUTHORIZE_INTERVAL: Duration = Duration::from_secs(3);
 
-/// After this many consecutive ticks without access to its intentions, a proxy loses the listeners that enforce the old ones.
+/// After this many consecutive token checks without access to its intentions, a proxy loses the listeners that enforce
+/// the outdated ones.
 const REFUSED_TICKS_MAX: u32 = 3;
 
 /// Limits the streams that stay open without authorization, only to be sent removals. Further proxies are refused, and retry.
@@ -49,13 +50,13 @@ pub(super) struct XdsStream {
     lacks_registration: bool,
     /// The token may not read the intentions.
     lacks_intentions: bool,
-    /// Counts towards [`REFUSED_TICKS_MAX`].
+    /// Number of consecutive token checks that refused the proxy or its intentions; see [`REFUSED_TICKS_MAX`].
     refused_ticks: u32,
-    /// The first setting that denies traffic.
+    /// The first problem in the proxy's configuration that makes it deny traffic, for the `MeshDenial` condition.
     denial: Option<String>,
     watches: Arc<Watches>,
     token: Secret,
-    /// The token as it was last resolved, if the pool accepts it.
+    /// The last resolved secret of the token, if it may read enough to join the `TokenPool`.
     pool_token: Option<Secret>,
     body: Incoming,
     decoder: Decoder,
@@ -153,7 +154,7 @@ impl XdsStream {
         let before = self.denied_services.clone();
         match (self.authorize().await, self.refusal.take()) {
             (Err(status), Some((_, permit))) if self.is_token_resolved => self.refusal = Some((status, permit)),
-            // It needs a new stream, since its subscriptions were ignored.
+            // End the stream even if the proxy is authorized again: its subscriptions were ignored meanwhile.
             (Err(status), _) | (Ok(()), Some((status, _))) => return Err(status),
             (Ok(()), None) if self.denied_services != before => self.generate(),
             (Ok(()), None) => {}
@@ -162,7 +163,7 @@ impl XdsStream {
             self.subscribe_to_snapshots();
         }
 
-        // A stream that has had a snapshot follows the intentions without a registration.
+        // A missing registration matters only before the first snapshot. Later, intentions are followed without it.
         let lacks_intentions = self.lacks_intentions || (self.lacks_registration && self.snapshot.is_none());
         let is_refused = self.refusal.is_some() || (lacks_intentions && self.is_token_resolved);
         self.refused_ticks = if is_refused { self.refused_ticks.saturating_add(1) } else { 0 };
@@ -220,7 +221,7 @@ impl XdsStream {
             matches!(snapshot, Err(SnapshotError::Refused { resource: lictor_mesh::Resource::Intentions(_), .. }));
         match snapshot {
             Ok(snapshot) => {
-                // Shared watches may still hold what the token could read earlier.
+                // Authorize a changed registration: shared watches may hold what the token can no longer read.
                 let is_authorized = !matches!(snapshot.role, Role::Terminating(_))
                     && self.snapshot.as_ref().is_some_and(|old| old.registration == snapshot.registration);
                 self.snapshot = Some(snapshot);
@@ -280,14 +281,14 @@ impl XdsStream {
             .iter()
             .any(|registration| caller.may.ask(Access::Read, Resource::Service, &registration.name).is_err());
 
-        // A token that lacks the permission gets no snapshot, from which the name could be taken.
+        // Without a snapshot, which an unauthorized token never gets, take the service from the registration.
         let registered = || {
             registration.map(|registration| {
                 Proxy::destination_of(&registration).unwrap_or_else(|| registration.name.to_string())
             })
         };
         let known = self.snapshot.as_ref().map(|snapshot| snapshot.registration.identity().to_owned());
-        // Envoy reconnects. A stream that waited would hold memory for a caller without any permission.
+        // Refuse at once, and Envoy will reconnect. Waiting would hold memory for a caller without any permission.
         let Some(service) = known.or_else(registered) else {
             return Err(Status::new(Code::NotFound, format!("no proxy {id:?} is registered with this agent")));
         };

@@ -1,4 +1,4 @@
-//! Blocking queries against this agent's own API, shared by the streams that have the same token, or use the pool.
+//! Blocking queries against this agent's own API, shared by xDS streams with the same token or in the `TokenPool`.
 
 use super::pool::TokenPool;
 use crate::driver::dispatch::Dispatcher;
@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// The HTTP API with one token, or else with those of the pool.
+/// This agent's HTTP API, called with `token`, or with the tokens of the `TokenPool` if that is `None`.
 struct Api {
     watches: Arc<Watches>,
     token: Option<String>,
@@ -55,7 +55,8 @@ impl Agent for Api {
     }
 }
 
-/// A token (`None` for the pool), what it reads, and its permissions if a change of them must cause a new read.
+/// Identifies a shared watch: its token (`None` to use the `TokenPool`), the resource that it reads, and optionally the
+/// token's permissions, so that a change of them starts a new watch.
 type Key = (Option<String>, Resource, Option<Permissions>);
 
 /// The running watches. Each ends with its last subscriber.

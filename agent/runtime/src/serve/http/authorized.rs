@@ -20,7 +20,7 @@ pub(crate) struct AuthorizedBody<B> {
 }
 
 impl<B> AuthorizedBody<B> {
-    /// `call` is the one that opened the stream.
+    /// Wraps `body`, and periodically authorizes `call`, the request that opened the stream.
     pub(crate) fn new(body: B, dispatcher: Arc<Dispatcher>, call: Box<Call>) -> Self {
         let refused = async move {
             loop {

@@ -1,5 +1,6 @@
-//! A client may close its sending side after a request, and still read the response (RFC 9112 §9.6). hyper either drops that
-//! response, or never notices a client that has abandoned a blocking query. So it learns of the end only once nothing is owed.
+//! A client may close its sending side after a request, and still read the response (RFC 9112 §9.6). hyper either drops
+//! that response, or never notices a client that has abandoned a blocking query. So the EOF is hidden from hyper until
+//! no response is pending.
 //!
 //! hyper does not read while it has a further request. So while the current one waits, `poll_flush` reads ahead to detect
 //! the end.
@@ -17,9 +18,9 @@ const AHEAD_MAX: usize = 32 << 10;
 /// The state of the current request. Neither flag is set before its body has arrived.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    /// Set while a response is computed. Its write then wakes the reader.
+    /// Set while a response is computed. Writing that response wakes the reader, which may then return the EOF.
     owes_response: AtomicBool,
-    /// Set instead for a blocking query, which ends when its client has gone.
+    /// Set instead of `owes_response` during a blocking query, which is cancelled if its client closes the connection.
     is_waiting: AtomicBool,
 }
 
@@ -46,7 +47,7 @@ pub(super) struct HalfClose<S> {
     is_reading: bool,
     is_write_blocked: bool,
     has_ended: bool,
-    /// Whether the connection has had a turn since the end, and has not written in it.
+    /// Whether hyper has polled the connection once since the EOF, without writing anything.
     is_idle: bool,
 }
 
@@ -73,7 +74,7 @@ impl<S> HalfClose<S> {
 }
 
 impl<S: AsyncRead + Unpin> HalfClose<S> {
-    /// Reads what has arrived, and fails if that includes the end.
+    /// Buffers the input that has arrived, and fails at EOF.
     fn read_ahead(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         let mut scratch = [0; 1024];
         while self.ahead.len() < AHEAD_MAX {
@@ -105,7 +106,7 @@ impl<S: AsyncRead + Unpin> HalfClose<S> {
         if self.is_write_blocked || self.progress.owes_response.load(Ordering::Relaxed) {
             return Poll::Pending;
         }
-        // hyper reads before it polls a new request, or the rest of a response.
+        // Delay the EOF by one poll: hyper reads before it polls a new request, or the rest of a response.
         if !std::mem::replace(&mut self.is_idle, true) {
             cx.waker().wake_by_ref();
             return Poll::Pending;

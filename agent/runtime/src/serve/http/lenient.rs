@@ -12,7 +12,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 /// Maximum length of a request line that is escaped; longer ones stay as they are.
 const LINE_MAX: usize = 8 << 10;
 
-/// A connection with HTTP/1 requests.
+/// An HTTP/1 connection that percent-encodes `"`, `<` and `>` in request lines as they are read.
 #[derive(Debug)]
 pub(crate) struct LenientUrls<S> {
     stream: S,

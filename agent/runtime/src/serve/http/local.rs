@@ -27,7 +27,7 @@ impl LocalApi {
         Self { dispatcher, runtime: Handle::current() }
     }
 
-    /// The scheme and the host of the request's URL are ignored.
+    /// Sends a request to the agent. The scheme and the host of its URL are ignored.
     ///
     /// # Errors
     /// When the agent has stopped.
@@ -39,7 +39,7 @@ impl LocalApi {
         Ok(sender.send_request(request).await.map_err(io::Error::other)?.map(Body::wrap).into())
     }
 
-    /// Not part of the `async fn`, which would compile the whole server again in each crate that awaits it.
+    /// Opens an in-memory connection. Inside the `async fn`, this would compile the server again in each calling crate.
     fn connect(&self) -> DuplexStream {
         let (client, server) = tokio::io::duplex(BUFFER);
         self.runtime.spawn(server::serve_local(server, Arc::clone(&self.dispatcher)));

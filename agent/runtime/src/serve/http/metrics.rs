@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct MetricsStream {
     handle: Arc<Handle>,
     ticks: Interval,
-    /// When the interval that was sent last began.
+    /// The start of the last interval that was sent, in Unix ms.
     last_sent: Option<u64>,
 }
 

@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 /// Maximum number of connections that are being refused with a response. Further ones are closed at once.
 const REFUSALS_MAX: usize = 64;
 
-/// The body of the response.
+/// The body of the 429 response.
 pub(super) fn text(error: LimitError) -> String {
     format!("Your IP has {error}")
 }
@@ -28,7 +28,7 @@ pub(super) fn report(dispatcher: &Dispatcher, client: IpAddr, error: LimitError)
     dispatcher.state.conditions().note_event(Source::Connections, condition, clock::now());
 }
 
-/// Refuses a connection that has no place at all. The client gets little time, since it may be flooding the agent.
+/// Refuses a connection for which no slot is free. The client gets little time, since it may be flooding the agent.
 pub(super) fn close(mut stream: TcpStream, tls: Option<Arc<Tls>>) {
     static REFUSALS: Semaphore = Semaphore::const_new(REFUSALS_MAX);
     let Ok(permit) = REFUSALS.try_acquire() else { return };
@@ -50,7 +50,7 @@ pub(super) fn close(mut stream: TcpStream, tls: Option<Arc<Tls>>) {
 }
 
 async fn respond(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> std::io::Result<()> {
-    // Clients take a response before their request for a broken connection.
+    // Wait for the request to begin: clients treat an earlier response as a broken connection.
     let _ = tokio::time::timeout(DISCARD_TIME / 2, stream.read_u8()).await;
     let body = text(LimitError::Connections);
     let head = "HTTP/1.1 429 Too Many Requests\r\nConnection: close\r\nContent-Type: text/plain";

@@ -131,7 +131,7 @@ pub(super) async fn serve_local(stream: DuplexStream, dispatcher: Arc<Dispatcher
 /// How connections are served. Shared by all, since thousands may be open.
 type ConnectionBuilder = auto::Builder<task::Executor>;
 
-/// One for each version, since hyper detects HTTP/2 only if the preface arrives in one piece.
+/// Each HTTP version has its own builder, since hyper detects HTTP/2 only if the preface arrives in one piece.
 static HTTP2_ONLY: LazyLock<ConnectionBuilder> = LazyLock::new(|| new_builder().http2_only());
 static HTTP1_ONLY: LazyLock<ConnectionBuilder> = LazyLock::new(|| new_builder().http1_only());
 
@@ -212,7 +212,7 @@ struct Connection {
     dispatcher: Arc<Dispatcher>,
     transport: Transport,
     has_request: AtomicBool,
-    /// Takes the place of `Connection: close` in HTTP/2.
+    /// Requests a graceful shutdown of the connection, since HTTP/2 has no `Connection: close`.
     should_close: AtomicBool,
     progress: Arc<Progress>,
 }
@@ -261,10 +261,10 @@ async fn serve_request(request: Request<Incoming>, connection: &Connection) -> H
     let gzip = call.gzip;
     let (_permit, streamed) = match receive_body(&mut call, body, dispatcher).await {
         Ok(received) => received,
-        // The connection ends with the unread rest of the body.
+        // Close the connection, since the rest of the body is unread.
         Err(refused) => return closing(refuse(refused)),
     };
-    // A request that waits must end when its client has gone, which looks the same as a half-close.
+    // Tell `HalfClose` whether this is a blocking query, for which an EOF means that the client has gone.
     if head.version < http::Version::HTTP_2 {
         connection.progress.begin(may_wait(&head));
     }
@@ -352,8 +352,8 @@ async fn receive_body(
     Ok((permit, None))
 }
 
-/// Opens the streamed body of a source. `Err` is a complete reply to send instead, not always a failure. Large futures are boxed: otherwise each of thousands
-/// of waiting connections would reserve memory for them.
+/// Opens the streamed body of a source. `Err` is a complete reply to send instead, not always a failure. Large futures
+/// are boxed: otherwise each of thousands of waiting connections would reserve memory for them.
 async fn open_stream(
     source: Source,
     streamed: Option<Incoming>,

@@ -31,13 +31,13 @@ const QUEUE_MAX: usize = 8;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time between two reads of the whole catalog: short enough for a change to arrive within a second.
 const BROAD_INTERVAL: Duration = Duration::from_millis(500);
-/// Size of a response that adds one more interval, and the maximum number of intervals. A large response takes much work to
-/// write and to compare.
+/// For each multiple of this size in a response, the next read waits one more interval, up to `INTERVALS_MAX`. A large
+/// response takes much work to encode and to compare.
 const BYTES_PER_INTERVAL: usize = 1 << 20;
 const INTERVALS_MAX: usize = 20;
 /// How long a leader may take to report the servers' health.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time without events after which a comment is sent.
+/// Time without events after which an SSE comment is sent as a heartbeat.
 const HEARTBEAT: Duration = Duration::from_secs(15);
 /// First backoff after a failed read.
 const BACKOFF_MIN: Duration = Duration::from_millis(500);
@@ -51,7 +51,6 @@ enum WatchUpdate {
     Unavailable(String),
 }
 
-/// Opens a stream.
 pub(crate) fn open(dispatcher: &Arc<Dispatcher>, subscription: Subscription) -> Result<EventStream, TooManyStreams> {
     let watches = subscription.watches.clone();
     let slot = dispatcher.streams.register(dispatcher.rng().number(), subscription)?;
@@ -124,7 +123,7 @@ async fn watch_blocking(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch
         };
         backoff = RETRY;
 
-        // Until the client reads too slowly, a read fails, or the agent's default token changes, which may see other rows.
+        // Start over if the client is too slow, a read fails, or the default token changes and may see other rows.
         while secret() == first_secret {
             let Ok((new_index, reply)) = read(&dispatcher, &next, Some(index)).await else {
                 tokio::time::sleep(BACKOFF_MIN).await;
@@ -173,7 +172,7 @@ impl Drop for EventStream {
 }
 
 impl EventStream {
-    /// The text to send for it; `None` when another stream has taken over the feed.
+    /// The text to send for an update; `None` when another stream has taken over the feed.
     fn format_update(&self, update: WatchUpdate) -> Option<String> {
         let mut slot = lock(&self.slot);
         let feed = slot.as_mut()?;

@@ -17,7 +17,7 @@ use lictor_dispatch::port::{MESSAGE_MAX, PortError, Unary};
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
-/// Returns the body of the response, once the first call is done.
+/// Serves a batch of calls. Returns the body of the response once the first call is done.
 pub(super) async fn serve(
     body: Incoming,
     connection: &Arc<Connection>,
@@ -63,7 +63,7 @@ async fn read(body: Incoming) -> Result<Vec<Bytes>, BodyError> {
     Ok(requests)
 }
 
-/// The frame that answers one call. An error is reported when the call is repeated by itself.
+/// Serves one call, and returns its response frame. Any error becomes `Busy`, so the client repeats the call alone.
 async fn respond(connection: Arc<Connection>, position: u8, request: Bytes) -> Bytes {
     let served = connection.serve(Unary::BatchedCall, request).await;
     let Message([head, body]) = served.unwrap_or_else(|_| Answered::Unserved(Unserved::Busy).into());
@@ -85,7 +85,7 @@ async fn next_responses(
     Some(Bytes::from_owner(Responses { frames, _permits: permits.split(open - calls.len()) }))
 }
 
-/// Holds the permits of its calls until it is sent, so that a client that does not read cannot pile up responses.
+/// Response frames that hold their calls' permits until they are sent, so that unread responses cannot pile up.
 struct Responses {
     frames: Vec<u8>,
     _permits: Option<OwnedSemaphorePermit>,

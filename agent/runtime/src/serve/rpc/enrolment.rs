@@ -1,4 +1,4 @@
-//! The paths whose requests carry their own credential.
+//! The server port's endpoints for enrolment and refresh, whose requests carry their own credential.
 
 use super::{Connection, PortResponse, reply};
 use crate::driver::dispatch::Dispatcher;
@@ -20,7 +20,7 @@ pub(super) fn enrolment_response<T: Into<Bytes>>(result: Result<T, EnrolmentErro
     }
 }
 
-/// Settings come from the leader, which may be another server.
+/// Serves a new agent's request for its settings. A follower forwards it to the leader.
 pub(super) async fn settings(request: SettingsRequest, machine: Uuid, dispatcher: &Dispatcher) -> PortResponse {
     let key = dispatcher.state.gossip_keys.borrow().first().cloned();
     let settings = enrol::settings_for(dispatcher, &request, machine, key.as_ref()).await;

@@ -67,13 +67,13 @@ use uuid::Uuid;
 /// effect.
 const STREAMS_MAX: u32 = 16_384;
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
-/// Client agents are many, so they are mostly left to [`keep_alive`].
+/// The HTTP/2 ping interval for client agents. It is long, since they are many and TCP [`keep_alive`] covers them.
 const CLIENT_KEEP_ALIVE: Duration = Duration::from_secs(75);
 /// Maximum time until a connection has passed the greeting.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 const RESERVE_GREETING_TIMEOUT: Duration = Duration::from_secs(2);
-/// For this long after the start, handshakes wait until the roots for client agents are replayed from the log. It is
-/// short, since the caller may be a server that is not known yet, and from which the roots must come.
+/// For this long after the start, handshakes wait for the CA roots of client agents to be replayed from the log. It is
+/// short, since the caller may be a server that is not known yet, and from which those roots must come.
 const ROOTS_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum number of concurrent requests of a caller without a certificate, who can only enrol.
 const UNVERIFIED_STREAMS_MAX: u32 = 2;
@@ -83,7 +83,7 @@ const ENROLMENT_MAX: usize = 32 << 10;
 const BYTES_MAX: usize = 96 << 20;
 /// Maximum time until the body of a request is complete.
 pub(super) const BODY_TIMEOUT: Duration = Duration::from_secs(60);
-/// How often a connection whose credential may end is checked against the catalog.
+/// How often a connection whose credential can be revoked is checked against the catalog.
 const REVOCATION_INTERVAL: Duration = Duration::from_secs(2);
 /// How long before its certificate expires a connection stops taking requests, so that open ones can finish.
 const DRAIN: Duration = Duration::from_secs(60);
@@ -113,7 +113,7 @@ pub(crate) async fn serve(listener: Listeners, dispatcher: Arc<Dispatcher>, tls:
     let mut slots = Slots::default();
     let bytes = Arc::new(Semaphore::new(BYTES_MAX));
     let mut stopping = dispatcher.handle.stopping.subscribe();
-    // Without a free file, no agent can connect.
+    // Count a failed accept as a refused connection: without a free file descriptor, no agent can connect.
     let accept = || listener.accept().inspect_err(|_| admission::note_refused_connection(&*dispatcher));
 
     loop {
@@ -150,7 +150,8 @@ fn needs_roots(slot: &Slot, dispatcher: &Dispatcher) -> bool {
     dispatcher.handle.facts.config.certifies_agents() && !slot.is_from_server
 }
 
-/// Waits for an agent's turn, as long as the agent does: in a large cluster, that is longer than the queue's timeout.
+/// Waits until admission control allows a client agent's handshake. Returns false if the agent closes first, or after
+/// `GREETING_TIMEOUT`. In a large cluster, agents wait longer than the queue's timeout, so this retries.
 async fn may_shake_hands(stream: &TcpStream, from: IpAddr, dispatcher: &Dispatcher) -> bool {
     let deadline = clock::now() + GREETING_TIMEOUT;
     loop {
@@ -176,7 +177,7 @@ async fn connection(
     let _ = stream.set_nodelay(true);
     let socket = ArcSwapOption::<Socket>::from_pointee(duplicate(SockRef::from(&stream)).ok());
 
-    // Connections that do not greet must not occupy the reserve for long.
+    // A connection that sends no greeting must not occupy a slot reserved for servers for long.
     let greeting_timeout = if slot.is_reserved { RESERVE_GREETING_TIMEOUT } else { GREETING_TIMEOUT };
     let awaits_roots = needs_roots(&slot, &dispatcher) && !(dispatcher.handle.view.load().caught_up && tls.has_roots());
     let Some((stream, session)) = tls.admit(stream, greeting_timeout, awaits_roots).await else { return };
@@ -185,7 +186,7 @@ async fn connection(
     let streams_max = if caller.peer == Peer::Unverified { UNVERIFIED_STREAMS_MAX } else { STREAMS_MAX };
     let is_client = matches!(caller.peer, Peer::Agent(_) | Peer::Client);
     if is_client && let Some(socket) = socket.load().as_ref() {
-        // The reset of a connection that an agent has given up may be lost, and its writes arrive while this end is open.
+        // Detect abandoned connections early: if the agent's RST is lost, its old writes could still arrive here.
         let _ = keep_alive(socket, KEEP_ALIVE, Duration::from_secs(2), 5);
     }
 
@@ -201,7 +202,7 @@ async fn connection(
         let connection = Arc::clone(&connection);
         move |request: Request<Incoming>| {
             let connection = Arc::clone(&connection);
-            // Boxed, since hyper and tokio would each copy it several times.
+            // Box the future, since hyper and tokio would each copy it several times.
             Box::pin(async move {
                 let mut response = route(request, &connection).await.unwrap_or_else(|reason| refusal(&reason));
                 if let Some(delay) = connection.retry_after() {
@@ -231,7 +232,7 @@ async fn connection(
             _ = repoll(serving.as_mut()) => return,
             _ = timeout(open_for, stopping.changed()) => {}
         }
-        // The caller learns which requests were not read, and may send those elsewhere.
+        // GOAWAY tells the caller which requests were not read, so that it can send those elsewhere.
         serving.as_mut().graceful_shutdown();
         let _ = serving.await;
     });
@@ -243,7 +244,7 @@ async fn connection(
 }
 
 impl Connection {
-    /// Servers get only this one's own delay, or they would pass each other's back and forth.
+    /// The retry-after for this caller. Servers get only this server's own, or they would echo each other's.
     fn retry_after(&self) -> Option<Duration> {
         let state = &self.dispatcher.state;
         let is_server = self.caller.hello().is_none_or(|hello| hello.cluster.is_some());
@@ -256,7 +257,7 @@ impl Connection {
             () = self.session.ended(tls) => {}
             () = self.revoked() => {}
         }
-        // A restore may end the trust in its own caller, which must still get the response.
+        // A restore may revoke its own caller's credential, so wait until that caller has the response.
         if !self.restores.is_closed() {
             self.restores.closed().await;
             sleep(REVOCATION_INTERVAL).await;
@@ -278,7 +279,7 @@ impl Connection {
     async fn read(&self, body: Incoming, max: usize) -> Result<Option<(Bytes, SemaphorePermit<'_>)>, BodyError> {
         let declared = body.size_hint().upper().and_then(|length| usize::try_from(length).ok());
         let length = declared.unwrap_or(max).min(max);
-        // Servers forward what they have counted, and callers without a certificate must not use up the agents' share.
+        // Count only client agents: servers forward counted bodies, and unverified callers must not use up the limit.
         let is_counted = length > MESSAGE_MAX && matches!(self.caller.peer, Peer::Agent(_) | Peer::Client);
         let permits = if is_counted { u32::try_from(length).unwrap_or(u32::MAX) } else { 0 };
         let Ok(permit) = self.bytes.try_acquire_many(permits) else { return Ok(None) };
@@ -292,7 +293,8 @@ impl Connection {
         Ok(rpc::decode_request(&body)?)
     }
 
-    /// `None` if the response would delay the subscription on this connection, so that the agent must use another.
+    /// Serves a single request. `None` if a large response would delay this connection's subscription, so that the
+    /// agent must repeat the request on another connection.
     async fn unary(&self, request: Unary, body: Incoming) -> Result<Option<Message>, PortError> {
         let Some((body, _permit)) = self.read(body, request.body_max()).await? else {
             admission::refuse_upload(&*self.dispatcher, self.caller.name()).await;
@@ -305,7 +307,7 @@ impl Connection {
     }
 
     pub(super) async fn serve(&self, request: Unary, body: Bytes) -> Result<Message, PortError> {
-        // These only show that the server responds, and would drown the metric.
+        // Do not count these requests: they only test that the server responds, and would dominate the metric.
         if !matches!(request, Unary::Registration | Unary::Status | Unary::Echo) {
             self.dispatcher.handle.meter.count(Metric::RpcRequest, 1);
         }
@@ -354,7 +356,7 @@ async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Resu
         Endpoint::Certificate => {
             let request = connection.message(body, ENROLMENT_MAX).await?;
             let issuer = enrol::issuer(&**dispatcher, &request);
-            // An agent enrols again only when it is told that its token is deleted.
+            // Report a deleted token before other refusals, since only that error makes an agent enrol again.
             if issuer.is_ok() {
                 caller.check_enrolment(&**dispatcher, &request)?;
             }
@@ -475,7 +477,7 @@ async fn restore(body: Incoming, connection: &Connection) -> Result<PortResponse
     let request: RestoreRequest = rpc::decode_request(&head)?;
     let dispatcher = &connection.dispatcher;
 
-    // Only an authorized caller may fill the memory, and keep its connection open.
+    // Authorize first: only then may the caller upload an archive into memory, and keep its connection open.
     let result = async {
         RestoreBase::read(&**dispatcher, request.token.reveal()).await?;
         let _restore = connection.restores.subscribe();
@@ -484,8 +486,8 @@ async fn restore(body: Incoming, connection: &Connection) -> Result<PortResponse
     Ok(reply(StatusCode::OK, rpc::encode(&result.await.unwrap_or_else(|refusal| refusal))))
 }
 
-/// The first frame names the sending and the receiving engine. Messages for another engine are refused: the sender
-/// knows this address, but means the server that had it before.
+/// Reads the first frame, and returns the sender's engine ID. The stream is refused if it is for another engine: the
+/// sender then means the server that had this address before.
 async fn sender(frames: &mut FrameReader<Incoming>, dispatcher: &Dispatcher) -> Result<EngineId, BodyError> {
     let first = frames.next().await?.ok_or(BodyError::Broken)?;
     let signature: Signature = rpc::decode(&first).or(Err(BodyError::Broken))?;
@@ -513,7 +515,7 @@ async fn envelopes(
 async fn state(body: Incoming, dispatcher: &Dispatcher, caller: &PeerConnection) -> Result<PortResponse, BodyError> {
     let mut frames = FrameReader::new(body, ENVELOPE_MAX);
     let from = sender(&mut frames, dispatcher).await?;
-    // As above: a sender without a cluster has nothing to send.
+    // A sender without a cluster has no snapshot to send.
     let cluster = Some(caller.hello().and_then(|hello| hello.cluster).ok_or(BodyError::Broken)?);
     let encoded = frames.next().await?.ok_or(BodyError::Broken)?;
     let envelope = decode_envelope(&encoded)?;
@@ -531,7 +533,7 @@ async fn state(body: Incoming, dispatcher: &Dispatcher, caller: &PeerConnection)
     }
 }
 
-/// The sender learns only that its stream has broken, so the cause is logged here.
+/// Decodes a consensus message. A failure is logged here, since the sender learns only that its stream has broken.
 fn decode_envelope(bytes: &[u8]) -> Result<Envelope, BodyError> {
     Envelope::decode(bytes).map_err(|error| {
         throttled!(warn, "a peer's message is refused: {error}");

@@ -1,7 +1,7 @@
 //! Limits the connections to the server port, and keeps a reserve by which servers can always reach each other.
 //!
-//! The reserve is used once client agents have taken all other slots, or clients all other open files. An address only
-//! suggests that a connection is a server's, so it must then greet as one.
+//! The reserve is used once all shared slots are taken, or the open files run short. A source address only suggests
+//! that the caller is a server, so a connection in the reserve must then greet as one.
 
 use crate::handle::Handle;
 use crate::os::{open_files, task};
@@ -20,13 +20,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Maximum number of connections of any kind.
 const SHARED_MAX: usize = 65_536;
-/// The reserve for the addresses of servers.
+/// Number of reserved slots for connections from the addresses of known servers.
 const SERVERS_MAX: usize = 64;
-/// The reserve for other addresses, from which a server may connect through NAT or another interface.
+/// Number of reserved slots for other addresses, from which a server may connect through NAT or another interface.
 const OTHERS_MAX: usize = 16;
 /// Maximum number of refused connections that are still open.
 const REFUSED_MAX: usize = 4096;
-/// Longer than an agent waits for a handshake.
+/// Maximum time that a refused connection is held open. It is longer than an agent waits for a handshake.
 const REFUSAL_SECONDS: u32 = 10;
 
 pub(super) struct Slots {
@@ -38,9 +38,9 @@ pub(super) struct Slots {
     server_addresses: Vec<IpAddr>,
 }
 
-/// The place of one connection.
+/// The slot that one connection holds.
 pub(super) struct Slot {
-    /// Whether it comes from the address of a server.
+    /// Whether the connection comes from the address of a server.
     pub(super) is_from_server: bool,
     pub(super) is_reserved: bool,
     _permit: OwnedSemaphorePermit,
@@ -54,7 +54,7 @@ impl Default for Slots {
 }
 
 impl Slots {
-    /// `None` if the connection must be closed.
+    /// Takes a slot for a new connection. `None` if there is none, so that the connection must be refused.
     pub(super) fn acquire(&mut self, stream: &TcpStream, from: IpAddr, handle: &Handle) -> Option<Slot> {
         let members = &handle.local.load().members;
         if !Arc::ptr_eq(&self.members, members) {
@@ -71,9 +71,9 @@ impl Slots {
 }
 
 impl Slot {
-    /// Refuses the greeting of a client agent in the reserve.
+    /// Refuses the greeting if this is a reserved slot and the caller is not a server.
     pub(super) fn admit(&self, peer: &Peer, hello: &Hello, handle: &Handle) -> Result<(), Unserved> {
-        // A new server names no cluster yet.
+        // A new server's greeting has no cluster ID yet, so also look for it among the gossip members.
         let is_listed =
             || handle.local.load().members.iter().any(|member| member.id == hello.node && member.is_server());
         let is_server = || *peer == Peer::Server && (hello.cluster.is_some() || is_listed());
@@ -81,8 +81,8 @@ impl Slot {
     }
 }
 
-/// Refuses a connection by silence, while there are files for that. An agent takes a closed one for a TLS error, and
-/// dials again at once.
+/// Refuses a connection by holding it open without a response, if file descriptors allow. An agent would take a closed
+/// connection for a TLS error, and dial again at once.
 pub(super) fn refuse(stream: TcpStream) {
     static REFUSED: Semaphore = Semaphore::const_new(REFUSED_MAX);
     let Ok(permit) = REFUSED.try_acquire() else { return };
