@@ -52,12 +52,13 @@ pub struct BackupFile {
 }
 
 impl BackupFile {
-    /// `None` unless it is a regular file.
+    /// Reads the metadata of a snapshot file. `None` unless it is a regular file.
     pub fn read(path: PathBuf, now_ms: u64) -> Option<Self> {
         let metadata = fs::metadata(&path).ok().filter(fs::Metadata::is_file)?;
         let modified = metadata.modified().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
         let modified_ms = modified.and_then(|time| u64::try_from(time.as_millis()).ok());
-        // A copy may have a new modification time. But IDs never fall, so they stay in the future after a wrong date.
+        // Prefer the time in the name, since copying changes the modification time. Ignore it if it is in the future:
+        // IDs never decrease, so they stay ahead after the clock was once wrong.
         let named_ms = id_of(&path, "").map(|id| id / NANOS_PER_MS).filter(|named_ms| *named_ms <= now_ms);
         Some(Self { saved_ms: named_ms.or(modified_ms).unwrap_or_default(), size: metadata.len(), path })
     }
@@ -66,12 +67,12 @@ impl BackupFile {
         &self.path
     }
 
-    /// In Unix ms.
+    /// When the snapshot was saved, in Unix ms.
     pub const fn saved_ms(&self) -> u64 {
         self.saved_ms
     }
 
-    /// In bytes.
+    /// The size of the file, in bytes.
     pub const fn size(&self) -> u64 {
         self.size
     }
@@ -133,10 +134,10 @@ impl<'a> Directory<'a> {
         let mut ids = Vec::new();
         let mut newest = None;
         for id in self.ids("")?.into_iter().rev() {
-            // One that cannot be opened may be another cluster's.
+            // Keep a file that cannot be opened, since it may be another cluster's.
             let Ok(file) = fs::File::open(self.path(id, "")) else { continue };
             let lineage = archive::read_source(file).map(|source| source.cluster.map(Lineage::of));
-            // A damaged file is of no use to any cluster.
+            // A damaged file is of no use to any cluster, so it may be removed too.
             if lineage.ok().is_none_or(|lineage| *newest.get_or_insert(lineage) == lineage) {
                 ids.push(id);
             }
@@ -149,7 +150,7 @@ impl<'a> Directory<'a> {
         self.remove(self.ids(UNVERIFIED)?.into_iter().filter(|id| id / NANOS_PER_MS < before_ms), UNVERIFIED)
     }
 
-    /// Continues with the other files if one cannot be removed.
+    /// Removes the files with these IDs. Continues with the others if one cannot be removed.
     fn remove(&self, ids: impl Iterator<Item = u64>, suffix: &str) -> Result<(), DirectoryError> {
         let mut result = Ok(());
         for path in ids.map(|id| self.path(id, suffix)) {
@@ -165,7 +166,7 @@ impl<'a> Directory<'a> {
         self.0.join(format!("lictor-{id:0DIGITS$}.snap{suffix}"))
     }
 
-    /// In ascending order; none if the directory does not exist yet.
+    /// The IDs of the files with this suffix, in ascending order; none if the directory does not exist yet.
     fn ids(&self, suffix: &str) -> Result<Vec<u64>, DirectoryError> {
         let entries = match fs::read_dir(self.0).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),

@@ -79,7 +79,7 @@ pub(crate) struct DataDir {
     path: PathBuf,
     _lock: LockedFile,
     pub node_id: Uuid,
-    /// Higher than at any earlier start.
+    /// A number that is higher at each start of an agent in this directory.
     pub starts: u64,
 }
 
@@ -102,16 +102,16 @@ impl DataDir {
             TryLockError::Error(cause) => io("lock", &lock_path)(cause),
         })?;
 
-        // An earlier agent in this process may have left some.
+        // An earlier agent in this process may have left deferred writes for this directory.
         deferred::cancel(path);
         let node_id = load_or_create_node_id(&path.join("node-id"), node_id)?;
 
         let starts_path = path.join(STARTS);
         let stored = read(&starts_path)?.and_then(|text| text.trim().parse::<u64>().ok()).unwrap_or_default();
-        // At least the wall clock: after its directory was emptied, a node must still override its own past.
+        // Use at least the wall clock, so that the number still rises after the directory was emptied.
         let starts = clock::unix_ms().max(stored.saturating_add(1));
         match deferred::replace(&starts_path, starts.to_string().as_bytes()) {
-            // Until there is room, the next start relies on the clock.
+            // A full disk is no error here: the next start then takes its number from the clock.
             Err(cause) if is_full(&cause) => {}
             written => written.map_err(io("write", &starts_path))?,
         }
@@ -224,7 +224,7 @@ pub(super) fn create_database<T>(
     create: impl FnOnce(FileBackend, &Path) -> Result<T, OpenError>,
 ) -> Result<(), OpenError> {
     let unfinished = path.with_extension("unfinished");
-    // An earlier start may have left it. If it cannot be removed, creating the database reports why.
+    // An earlier start may have left this file. If it cannot be removed, creating the database reports why.
     let _ = fs::remove_file(&unfinished);
     drop(create(FileBackend::open(&unfinished)?, &unfinished)?);
     file::rename(&unfinished, path)
@@ -240,6 +240,8 @@ pub fn random<const N: usize>() -> io::Result<[u8; N]> {
     Ok(bytes)
 }
 
+/// A random UUID from the operating system's randomness.
+///
 /// # Errors
 /// As [`random`].
 pub fn random_uuid() -> io::Result<Uuid> {

@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::{fs, io};
 
-/// Static, since public functions write these files with nothing but a path. It is locked during a retry, so that older
-/// content never replaces newer.
+/// The content that waits to be written, by path. It is static because writers have only a path, and stays locked
+/// during a retry, so that older content never replaces newer.
 static WAITING: Mutex<BTreeMap<PathBuf, Vec<u8>>> = Mutex::new(BTreeMap::new());
 
 /// As [`datadir::replace`]. A full disk is an error too, but the file is written once there is room.
@@ -35,7 +35,7 @@ pub(super) fn remove(path: &Path) -> io::Result<()> {
     fs::remove_file(path)
 }
 
-/// Drops what waits for this file, or for any in this directory.
+/// Cancels the deferred write of this file, or those of all files in this directory.
 pub(super) fn cancel(path: &Path) {
     lock(&WAITING).retain(|waiting, _| !waiting.starts_with(path));
 }

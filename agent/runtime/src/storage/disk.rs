@@ -18,7 +18,7 @@ use std::time::Duration;
 
 /// Time between two attempts to write to a full disk.
 const FULL_DISK_BACKOFF: Duration = Duration::from_secs(1);
-/// Time between two looks at a compaction that is held.
+/// How often to check whether a suspended log compaction may continue.
 const HOLD_POLL: Duration = Duration::from_millis(100);
 /// Maximum number of further batches in one transaction.
 const BATCHES_MAX: usize = 256;
@@ -47,7 +47,7 @@ pub(crate) fn start(
 }
 
 struct Disk {
-    /// Absent while the disk is full.
+    /// The log store. `None` while the disk is full.
     storage: Option<Box<dyn Storage>>,
     reopen: Reopen,
     handle: Arc<Handle>,

@@ -1,5 +1,5 @@
-//! The gossip keys in the data directory. Keys that `lictor keyring` has changed take precedence over `encrypt`. That is
-//! saved too, so that gossip stays encrypted without it, but in a file of its own, so that a wrong key can be corrected.
+//! The gossip keys in the data directory. Keys changed by `lictor keyring` take precedence over `encrypt`. A copy of
+//! `encrypt` keeps gossip encrypted without that setting. It is a separate file, so that a wrong key can be corrected.
 //!
 //! The format is Consul's: a JSON list of keys in base64, the primary key first.
 
@@ -19,7 +19,7 @@ pub struct KeyringFileError {
     cause: KeyringDefect,
 }
 
-/// Has no error of the parsers, since those may quote a key.
+/// Why a keyring file is unusable. The parsers' errors are left out, since they may quote a key.
 #[derive(Debug, thiserror::Error)]
 enum KeyringDefect {
     #[error("{0}")]
@@ -30,14 +30,14 @@ enum KeyringDefect {
     Key,
 }
 
-/// The copy of `encrypt`.
+/// The file with the copy of the `encrypt` key.
 const CONFIGURED: &str = "serf/configured.keyring";
 
 fn file(data_dir: &Path) -> PathBuf {
     data_dir.join("serf/local.keyring")
 }
 
-/// Removes the changed keys unless they begin with the cluster's primary key, which is given in base64.
+/// Removes the keys saved by `lictor keyring`, unless their first is `primary`, the cluster's primary key in base64.
 pub(crate) fn discard_outdated(config: &Resolved, primary: &str) {
     let Some(dir) = &config.data_dir else { return };
     let is_outdated = |keys: Vec<Key>| keys.first().is_some_and(|key| STANDARD.encode(key.reveal()) != primary);
@@ -58,7 +58,7 @@ pub(crate) fn replaced_key(config: &Resolved) -> Option<Key> {
 /// The keys that an agent starts with.
 pub(crate) fn load(config: &Resolved) -> Result<Vec<Key>, KeyringFileError> {
     let configured: Vec<Key> = config.encrypt.iter().cloned().collect();
-    // An agent that has given up gossip and its key must not follow the rotation that withdraws that key.
+    // Without gossip and `encrypt`, load no saved key: with it, the agent could fetch the key that replaces it.
     if !config.gossips && configured.is_empty() {
         return Ok(configured);
     }

@@ -42,7 +42,7 @@ pub(crate) struct OpenLog {
     pub(crate) integrity: Integrity,
     /// The disk is too full for a write.
     pub(crate) is_read_only: bool,
-    /// The remains of an earlier log are beside it.
+    /// Whether the directory has `*.orphaned` files of an earlier log.
     pub(crate) has_orphans: bool,
 }
 

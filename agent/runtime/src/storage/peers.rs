@@ -28,7 +28,7 @@ impl Peers {
         Self { addresses, ..Self::default() }
     }
 
-    /// If a damaged line may have named the cluster, the addresses could lead into any, and are left out.
+    /// Reads the file. If its cluster line is damaged, the addresses are ignored too: they could be of any cluster.
     pub(crate) fn read(dir: &Path) -> Self {
         let text = text(dir);
         let header = text.lines().next().filter(|line| line.parse::<SocketAddr>().is_err());
@@ -59,7 +59,7 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// When [`Self::update`] has work without a new list.
+    /// When [`Self::update`] must be called again to write a delayed list.
     pub(super) fn due(&self) -> Option<Instant> {
         self.delayed.as_ref().map(|(_, due)| *due)
     }

@@ -5,8 +5,9 @@
 //! written. When the disk is full, a batch is refused, and the next one tries again. After any other failure nothing
 //! more is written: the content on disk is unknown (the kernel forgets a failed sync) and must not be made worse.
 //!
-//! After a kill, redb takes damage to the last batch for a torn write, and silently rolls it back. A second sync for each
-//! batch would prevent that. Instead, the number of batches is copied to a file that is never synced, and so never ahead.
+//! After a kill, redb takes damage to the last batch for a torn write, and silently rolls it back. A second sync for
+//! each batch would prevent that. Instead, the number of batches is copied to an unsynced file after each commit. That
+//! copy may lag, but if it is ahead, a batch was lost.
 
 use super::datadir::{self, has_content};
 use lictor_base::os::private_file_options;
@@ -46,7 +47,7 @@ pub(crate) type StoredRecords = Vec<(String, Vec<u8>)>;
 /// The open file of records.
 pub struct Records {
     path: PathBuf,
-    /// Closed after a full disk, until the next batch.
+    /// The database. `None` after a write to a full disk, until the next batch reopens it.
     open: Option<(Database, FailureRecorder)>,
     /// Why nothing is written any more, after a failure.
     failure: Option<String>,
@@ -100,7 +101,7 @@ impl Records {
         let (database, failures) = match self.open.take() {
             Some(open) => open,
             None => open(&self.path).map_err(|error| match error {
-                // Its own text asks for a restart, which is not needed.
+                // Replace the error's own text, which asks for a restart that is not needed.
                 OpenError::Full { cause, .. } => format!("{}: {cause}", self.path.display()),
                 error => unusable(&self.path, error).to_string(),
             })?,
@@ -129,7 +130,7 @@ impl Records {
 
 fn open(path: &Path) -> Result<(Database, FailureRecorder), OpenError> {
     if !has_content(path) {
-        // If this fails, so does the database, which reports why.
+        // Ignore a failure: creating the database then fails too, and reports why.
         let _ = datadir::replace(&path.with_extension("commits"), &encode_copy(0));
         datadir::create_database(path, |file, path| open_database(file, path, CACHE_BYTES))?;
     }
@@ -156,7 +157,7 @@ fn damaged(path: &Path, what: String) -> RecordsError {
     RecordsError::Damaged { path: path.to_owned(), what }
 }
 
-/// `None` if nothing was ever stored.
+/// Reads all records. `None` if nothing was ever stored.
 fn read_all(database: &Database) -> Result<Option<StoredRecords>, redb::Error> {
     let transaction = database.begin_read()?;
     let mut all: Option<StoredRecords> = None;
@@ -192,7 +193,7 @@ fn read_copy(database: &Path) -> Option<u64> {
     (bytes == encode_copy(commits)).then_some(commits)
 }
 
-/// Errors are ignored: a copy that lags behind is harmless.
+/// Copies the number of batches to its file. Errors are ignored: a copy that lags behind is harmless.
 fn write_copy(database: &Path, commits: u64) {
     let file = private_file_options().write(true).create(true).truncate(false).open(database.with_extension("commits"));
     let _ = file.and_then(|mut file| file.write_all(&encode_copy(commits)));

@@ -23,13 +23,13 @@ const RESTORES_RETAINED: usize = 30;
 const DAY_MS: u64 = 86_400_000;
 const SCHEDULED_RESERVE: Reserve =
     Reserve { divisor: 5, reason: "less than a fifth of the disk, and less than 5 GiB, would stay free" };
-/// Smaller, since no other file has that data.
+/// The free space that a save before a restore must leave. It is smaller, since no other file has that data.
 const RESTORE_RESERVE: Reserve = Reserve { divisor: 20, reason: "the disk is nearly full" };
 const RESERVE_MAX: u64 = 5 << 30;
 /// Bytes between two syncs. One sync of a whole backup would delay those of the log.
 const PIECE_BYTES: usize = 256 << 10;
 
-/// The texts name no file, since each change of a condition is a write.
+/// Why a backup was not saved. The messages name no file: they appear in a condition, whose every change is a write.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SaveError {
     #[error(transparent)]
@@ -66,13 +66,13 @@ impl ServerBackups {
         now_ms: u64,
         write: impl Fn(&mut dyn Write) -> io::Result<()>,
     ) -> Result<(), SaveError> {
-        // A lower `backups.retain` makes room.
+        // Apply the retention first, so that lowering `backups.retain` frees space for this backup.
         self.retain(retention, now_ms)?;
         let path = Directory::new(&self.dir).next_path(now_ms)?;
         self.save(&self.dir, &path, SCHEDULED_RESERVE, now_ms, write)
     }
 
-    /// Returns the file's path.
+    /// Saves the state that a restore is about to replace, and returns the file's path.
     pub(crate) fn save_before_restore(
         &self,
         now_ms: u64,
@@ -98,7 +98,7 @@ impl ServerBackups {
         path: impl FnOnce(&Directory<'_>) -> Result<PathBuf, DirectoryError>,
         write: impl Fn(&mut dyn Write) -> io::Result<()>,
     ) -> Result<PathBuf, SaveError> {
-        // A save removes the partial files of earlier ones.
+        // Save one at a time, since each save removes the partial files that it finds.
         static SAVING: Mutex<()> = Mutex::new(());
         let _saving = lock(&SAVING);
 
@@ -122,13 +122,13 @@ impl ServerBackups {
         let day = |file: &BackupFile| file.saved_ms() / DAY_MS;
         let mut last_of_days = displaced.filter(|pair| retention.daily > 0 && day(&pair[0]) != day(&pair[1]));
         let moved = last_of_days.try_for_each(|pair| daily.adopt(&pair[0]));
-        // Also after a failure, which a full disk may have caused.
+        // Remove old backups even if a move has failed, since a full disk may be the cause.
         scheduled.retain(retention.scheduled)?;
         daily.retain(retention.daily)?;
         Ok(moved?)
     }
 
-    /// The file gets its name once it is complete and on disk.
+    /// Writes a backup, which gets the name `path` only once it is complete and on disk.
     fn save(
         &self,
         dir: &Path,
@@ -169,7 +169,7 @@ impl ServerBackups {
     ) -> io::Result<bool> {
         let files = Directory::new(&self.dir.join(DAILY)).files(now_ms).map_err(io::Error::other)?;
         let removable: u64 = files.iter().map(BackupFile::size).sum();
-        // Measuring a backup costs as much as writing it.
+        // Skip measuring the backup, which costs as much as writing it, if not even an empty one would fit.
         if removable <= shortage(0) {
             return Ok(false);
         }
@@ -193,7 +193,7 @@ impl ServerBackups {
     }
 }
 
-/// The share of the disk that a backup leaves free, up to [`RESERVE_MAX`].
+/// The space that a backup must leave free: `1 / divisor` of the disk, and at most [`RESERVE_MAX`] bytes.
 #[derive(Clone, Copy)]
 struct Reserve {
     divisor: u64,
@@ -201,7 +201,7 @@ struct Reserve {
 }
 
 impl Reserve {
-    /// How many of its bytes a write of this size would use.
+    /// How many bytes of the reserve a write of `bytes` would use; 0 if it fits without them.
     fn shortage(self, dir: &Path, bytes: u64) -> u64 {
         DiskSpace::of(dir).map_or(0, |space| {
             let reserve = RESERVE_MAX.min(space.total_bytes / self.divisor);

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The tokens by their names in the API.
+/// The file with the tokens, keyed by their names in the API.
 const FILE: &str = "acl-tokens.json";
 
 const REMEDY: &str = "mend it, or remove it and set the tokens again: set-agent-token";
@@ -20,7 +20,7 @@ const REMEDY: &str = "mend it, or remove it and set the tokens again: set-agent-
 pub enum TokenFileError {
     #[error("{}: {cause}; {REMEDY}", path.display())]
     Read { path: PathBuf, cause: io::Error },
-    /// Has only the line, since the parser's error may quote a token.
+    /// Invalid JSON. Only the line number is kept, since the parser's error may quote a token.
     #[error("{}: line {line} is no list of tokens in JSON; {REMEDY}", path.display())]
     Syntax { path: PathBuf, line: usize },
     #[error("the token counts, but not after a restart: {} cannot be written: {cause}", path.display())]
@@ -44,7 +44,7 @@ impl TokenFile {
             Err(error) if error.kind() == io::ErrorKind::NotFound => BTreeMap::new(),
             Err(cause) => return Err(TokenFileError::Read { path, cause }),
         };
-        // Its name up to Consul 1.10.
+        // Up to Consul 1.10, the recovery token was called `agent_master`.
         if let Some(recovery) = tokens.remove("agent_master") {
             tokens.entry("agent_recovery".to_owned()).or_insert(recovery);
         }

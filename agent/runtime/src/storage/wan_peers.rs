@@ -62,6 +62,6 @@ pub(crate) fn write(dir: &Path, members: Vec<Member>) -> io::Result<()> {
 }
 
 pub(crate) fn remove(dir: &Path) {
-    // Most agents have no such file.
+    // Ignore errors, since most agents have no such file.
     let _ = deferred::remove(&dir.join(FILE));
 }

@@ -33,7 +33,7 @@ struct PendingWrites {
     applied: BTreeMap<RecordKey, Write>,
     /// Changes that take effect only if they are written. They are newer than applied ones of the same name.
     requested: BTreeMap<RecordKey, Write>,
-    /// The requests that wait for those. Their number is limited by the local state.
+    /// The tickets of the requests that wait for `requested` to be written. The local state limits their number.
     tickets: Vec<Ticket>,
     peers: Option<Peers>,
     wan_peers: Option<Vec<Member>>,
@@ -142,7 +142,7 @@ impl LocalWriter {
                 }
             }
 
-            // An operator may have made room just before this stop.
+            // Try once more, since an operator may have freed disk space just before this stop.
             if !unwritten.is_empty()
                 && let Err(cause) = records.write(unwritten.values())
             {

@@ -27,9 +27,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Consul's first API for ACLs named a token by its secret. Old clients still send these paths.
+/// Paths of Consul's legacy ACL API that end with a token's secret, which must not be logged. Old clients send them.
 const SECRET_PATHS: [&str; 3] = ["/v1/acl/clone/", "/v1/acl/destroy/", "/v1/acl/info/"];
-/// Where the log of changes is, in the data directory.
+/// The subdirectory of the data directory with the default audit log, which records only changes.
 const DIRECTORY: &str = "audit";
 /// How long a stop waits for the last lines, and then for the disk.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -44,7 +44,7 @@ pub(crate) enum AuditError {
 }
 
 enum Sink {
-    /// Every request, before its response.
+    /// Files that get a line for every request, written before its response.
     Requests(Vec<Mutex<LogFile>>),
     Changes(ChangeLog),
 }
@@ -81,16 +81,16 @@ enum Effect {
 #[derive(Default, Serialize)]
 pub(crate) struct Line {
     time: String,
-    /// The accessor of the client's token, or another word for the client.
+    /// The accessor ID of the client's token, or a label such as `anonymous`.
     client: String,
     method: &'static str,
     path: String,
-    /// `None` unless the request is meant to change something.
+    /// The objects that the request changes. `None` unless it is meant to change something.
     #[serde(flatten)]
     subjects: Option<Subjects>,
     /// The client's address; `None` for a unix socket.
     from: Option<IpAddr>,
-    /// `None` if the client has gone before.
+    /// The HTTP status. `None` if the client disconnected before the response.
     status: Option<u16>,
     allowed: Option<bool>,
     /// The client is logging in, or its token is invalid or unread. Any failure is then a denial: Consul's status for
@@ -142,7 +142,7 @@ impl Line {
         self.subjects.iter_mut().for_each(|subjects| subjects.complete(reply));
     }
 
-    /// Where the log of changes has it, if at all.
+    /// The series of the change log that gets this line; `None` if the line is not logged.
     fn series(&self) -> Option<Series> {
         match self {
             Self { allowed: Some(false), .. } => Some(Series::Denials),
@@ -196,7 +196,7 @@ impl Audit {
     fn line(&self, client: &str, call: &Call) -> Option<Line> {
         let route = if call.method == Method::Get { None } else { routes::lookup(call.method, &call.path) };
         let subjects = route.as_ref().and_then(|(route, id)| Subjects::of(route, id, call));
-        // If the write is accepted, its token is valid, even if no server names it afterwards.
+        // A write that is accepted had a valid token, even if no server identifies that token afterwards.
         let has_token =
             !call.secret().is_empty() && route.is_some_and(|(route, _)| route.permission != Permission::Open);
         (subjects.is_some() || self.is_synchronous()).then(|| Line { has_token, ..Line::new(client, call, subjects) })
@@ -222,7 +222,7 @@ impl Audit {
         }
     }
 
-    /// Becomes true when the agent stops, which then waits until it is dropped.
+    /// A receiver that turns true when the agent stops. The stop waits until the receiver is dropped.
     pub(crate) fn closing(&self) -> watch::Receiver<bool> {
         self.is_closing.subscribe()
     }

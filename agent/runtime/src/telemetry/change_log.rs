@@ -18,7 +18,7 @@ use std::{fs, mem, thread};
 const FILE_MAX: usize = 4 << 20;
 /// The pause between batches, during which no request wakes the thread.
 const BATCH_INTERVAL: Duration = Duration::from_millis(20);
-/// How long a written line may wait for its sync. One for each batch would slow the log of consensus on the same disk.
+/// Maximum delay before a written line is synced. A sync for each batch would slow the Raft log on the same disk.
 const SYNC_DELAY: Duration = Duration::from_secs(1);
 
 /// A group of rotated files.
@@ -73,12 +73,12 @@ impl Queues {
     }
 }
 
-/// The sending side. The thread ends when it is dropped.
+/// The handle that queues lines for the writer thread. Dropping it ends that thread.
 #[derive(Debug)]
 pub(super) struct ChangeLog(Arc<(Mutex<Queues>, Condvar)>);
 
 impl ChangeLog {
-    /// `report_loss` gets the number of lines that a write has lost.
+    /// Starts the writer thread. `report_loss` gets the number of lines that a failed write has lost.
     pub(super) fn start(
         directory: PathBuf,
         report_loss: impl Fn(usize, LossError) + Send + 'static,
@@ -143,7 +143,7 @@ fn next_batch(queues: &Mutex<Queues>, changed: &Condvar, deadline: Option<Instan
     (queues.is_writing || !queues.is_closed).then(|| mem::take(&mut queues.lines))
 }
 
-/// The thread's side.
+/// The state of the thread that writes the files.
 struct Writer<R> {
     directory: PathBuf,
     report_loss: R,
@@ -186,7 +186,7 @@ impl<R: Fn(usize, LossError)> Writer<R> {
 fn sync(directory: &Path, series: Series) -> io::Result<()> {
     match fs::File::options().append(true).open(series.path(directory, 0)) {
         Ok(file) => file.sync_data().and_then(|()| sync_directory_if_readable(directory)),
-        // An operator has moved it away.
+        // An operator has moved the file away, so there is nothing to sync.
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(error),
     }

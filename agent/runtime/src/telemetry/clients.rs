@@ -10,7 +10,7 @@ const COUNTED_MAX: usize = 4096;
 /// Maximum number of clients that are reported.
 const REPORTED_MAX: usize = 10;
 
-/// Queries by client.
+/// Counts of DNS queries by client address.
 #[derive(Debug, Default)]
 pub struct Clients(Mutex<Counts>);
 
@@ -48,7 +48,7 @@ impl Clients {
         counts.busiest = by_count;
     }
 
-    /// The clients with the most queries in the last complete interval, and how often.
+    /// The clients with the most queries in the last complete interval, with their counts.
     pub(crate) fn busiest(&self) -> Vec<(IpAddr, u64)> {
         self.counts().busiest.clone()
     }

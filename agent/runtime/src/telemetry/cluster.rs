@@ -19,11 +19,11 @@ use lictor_gossip::{Member, MemberStatus};
 use lictor_local::checks::alias::follows_maintenance;
 use std::sync::{Arc, Mutex};
 
-/// The gauges, computed once for each state, since finding all troubles visits every failing check.
+/// The leader's gauges, cached until the state changes, since computing them visits every failing check.
 #[derive(Debug, Default)]
 pub(super) struct Gauges(Mutex<Option<(Version, Arc<Values>)>>);
 
-/// The index of the catalog, the version of the local view, and the leader's own conditions.
+/// The cache key of the gauges: the catalog's index, the local view's version, and the leader's own conditions.
 type Version = (Index, u64, Vec<Active>);
 
 #[derive(Debug)]
@@ -44,7 +44,7 @@ impl Gauges {
         permissions: &dyn Authorizer,
     ) -> Vec<Row<f64>> {
         let values = self.values(context, active);
-        // Their health changes without a new version.
+        // Unhealthy servers are not cached, since their health changes without a new `Version`.
         let is_unhealthy = |server: &&Server| !server.health.is_some_and(|health| health.healthy);
         let servers = context.view.servers.iter().filter(is_unhealthy);
         let name =
@@ -75,7 +75,7 @@ fn compute(context: &Context<'_>, active: &[Active]) -> Values {
         Row::new("lictor.members", count as f64).with("status", status)
     }));
 
-    // One without a node has been replaced, and a group replaces its machines by itself.
+    // Do not name a failed agent whose node is gone from the catalog, or whose group replaces machines by itself.
     let is_missed = |name| store.node(name).is_some_and(|node| !node.is_of_group());
     let failed = agents.iter().filter(|(name, status)| *status == "failed" && is_missed(name));
     let failed = failed.map(|(name, _)| (*name).to_owned());
@@ -84,7 +84,7 @@ fn compute(context: &Context<'_>, active: &[Active]) -> Values {
     Values { counts, subjects }
 }
 
-/// A pair of services without reports has no series, since 0 would claim that no call fails.
+/// The traffic rates between services. A pair without reports has no series, since 0 would claim that no call fails.
 pub(super) fn traffic_gauges(
     monitoring: &Monitoring,
     context: &Context<'_>,
@@ -118,7 +118,7 @@ fn trouble_gauges(troubles: &[WireTrouble]) -> Vec<Row<f64>> {
     gauges
 }
 
-/// Only failing checks are visited. Maintenance is counted apart from them, since it is intended.
+/// The number of checks by status. Maintenance is intended, so it does not count as critical.
 fn check_gauges(store: &Store) -> [Row<f64>; 4] {
     let with_status =
         |status| match (Query::HealthState { state: Some(status), meta: Vec::new() }).run(store, &AllowAll) {
@@ -138,8 +138,8 @@ fn check_gauges(store: &Store) -> [Row<f64>; 4] {
     counts.map(|(status, count)| Row::new("lictor.health.checks", count as f64).with("status", status))
 }
 
-/// The name and status of each agent. Includes those without gossip, so that one alert covers all. Their former members
-/// are ignored.
+/// The name and status of each agent. Agents without gossip are included, so that one alert covers all, and the members
+/// left over from when they gossiped are ignored.
 fn agents<'a>(members: &'a [Member], store: &'a Store) -> Vec<(&'a str, &'static str)> {
     let status_of = |member: &Member| match member.status {
         MemberStatus::Alive | MemberStatus::Suspect => "alive",

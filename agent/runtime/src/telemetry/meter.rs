@@ -1,6 +1,7 @@
 //! Counts events where they happen, in atomics without a lock, and reports them in intervals of ten seconds.
 //!
-//! Every metric is named in `METRICS`, `QUEUE_METRICS`, `rows`, `Meter::gauges` or the modules `cluster` and `subjects`. What the agent counts itself arrives as [`Counts`].
+//! Every metric is named in `METRICS`, `QUEUE_METRICS`, `rows`, `Meter::gauges` or the modules `cluster` and
+//! `subjects`. What the state machine counts itself arrives as [`Counts`].
 
 use super::clients::Clients;
 use super::cluster;
@@ -31,7 +32,7 @@ pub(crate) const CONDITION_GAUGE: &str = "lictor.condition";
 /// Events that the runtime counts or times; the agent's core has its own [`Counts`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Metric {
-    /// A key was written or deleted by this server, the leader: ms until the response. The next ones likewise.
+    /// The leader wrote or deleted a key: ms until the response. The next six variants time other writes likewise.
     KvApply,
     TxnApply,
     CatalogRegister,
@@ -95,7 +96,7 @@ pub(crate) enum Metric {
     XdsStreamStart,
     /// A turn of the agent's thread has begun: ms for which its oldest event has waited.
     TurnDelay,
-    /// A join or a push/pull was told to wait, because lists of members have used up their share of the time.
+    /// A join or a push/pull was deferred, because gossip had used up its time budget for member lists.
     ListDeferred,
     /// A line of the audit log was not written.
     AuditLost,
@@ -170,7 +171,7 @@ const QUERIES: [(&str, &str); 4] = [
     ("/v1/health/connect/{service}", "health.connect.query"),
 ];
 
-/// The metrics of a server's queues, each for every class, in the order of `ClassSamples::into_array`.
+/// The metrics of a server's admission queues, in the order of `ClassSamples::into_array`. Each priority class has all.
 const QUEUE_METRICS: [(Kind, &str); 3] = [
     (Kind::Timer, "lictor.queue.delay"),
     (Kind::Counter, "lictor.queue.refused"),
@@ -214,7 +215,7 @@ pub struct Meter {
     cluster: cluster::Gauges,
     /// The agent's certificates, once they are read.
     pub tls: OnceLock<Arc<Tls>>,
-    /// When the newest automatic backup was last current, in Unix ms.
+    /// When the newest automatic backup last matched the catalog, in Unix ms.
     pub(crate) backup_ms: Mutex<Option<u64>>,
     pub(crate) state: OnceLock<Arc<lictor_dispatch::state::State>>,
 }
@@ -503,7 +504,7 @@ const fn since(now: Counts, before: Counts) -> Counts {
     }
 }
 
-/// Everything but the gauges. Routes without calls are left out.
+/// Builds a report with the counters and timers, but no gauges. Routes without requests are left out.
 fn rows(begun_ms: u64, window: &[Sample], counts: Counts) -> Report {
     let (routes, events) = window.split_at(ROUTES.len());
     let mut samples: Vec<Row<Sample>> = ROUTES
@@ -559,7 +560,7 @@ fn rows(begun_ms: u64, window: &[Sample], counts: Counts) -> Report {
     Report { begun_ms, counters, samples, ..Report::default() }
 }
 
-/// `/v1/kv/{key}` is `v1.kv._`, as Consul labels it.
+/// The `path` label of a route, as in Consul: `/v1/kv/{key}` is `v1.kv._`.
 fn path(route: &Route) -> String {
     route.pattern.path("_").trim_start_matches('/').replace('/', ".")
 }

@@ -34,7 +34,7 @@ pub struct TooManyListeners;
 /// Sets the lowest log level that any listener wants; `None` when there are no listeners.
 pub(crate) type LevelCallback = Box<dyn Fn(Option<LogLevel>) + Send + Sync>;
 
-/// All listeners.
+/// The clients that stream the log.
 pub struct Monitor {
     listeners: Mutex<Vec<Arc<Listener>>>,
     set_level: LevelCallback,

@@ -9,7 +9,7 @@ use std::time::Duration;
 #[repr(align(64))]
 pub(crate) struct Recorder {
     count: AtomicU64,
-    /// Stored as the bits of numbers that are never negative, which sort like the numbers.
+    /// This and the next fields hold the bits of an `f64`. The values are never negative, so the bits sort like them.
     sum: AtomicU64,
     squares: AtomicU64,
     min: AtomicU64,

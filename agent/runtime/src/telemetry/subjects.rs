@@ -18,7 +18,7 @@ pub(super) struct Subjects {
     cause: &'static str,
     /// As [`WireTrouble::kind`].
     kind: &'static str,
-    /// The oldest first, so that a new one displaces none.
+    /// The names, longest affected first, so that a new one never displaces a series at the limit.
     names: Vec<String>,
 }
 
@@ -27,12 +27,12 @@ impl Subjects {
         Self { cause, kind, names: names.collect() }
     }
 
-    /// The services that are down. Maintenance alone is intended.
+    /// The services that are down, except those that are only in maintenance.
     pub(super) fn unavailable(troubles: &[WireTrouble]) -> Self {
         Self::select("unavailable", WireTrouble::SERVICE, troubles, |trouble| trouble.health() == ServiceHealth::Down)
     }
 
-    /// The other causes that troubles show.
+    /// The subjects of the remaining causes: `below-minimum`, `missing` and `critical`.
     pub(super) fn of_troubles(troubles: &[WireTrouble]) -> Vec<Self> {
         let is_below_minimum = |trouble: &WireTrouble| trouble.condition == WireTrouble::BELOW_MINIMUM;
         let is_missing = |trouble: &WireTrouble| trouble.health() == ServiceHealth::Missing;
@@ -70,7 +70,7 @@ impl Subjects {
     pub(super) fn rows(&self, permissions: &dyn Authorizer) -> Vec<Row<f64>> {
         let row = |value| Row::new("lictor.trouble", value).with("cause", self.cause).with("kind", self.kind);
         let named = |name: &String| match self.kind {
-            // A service without instances has lost its spelling, and must keep its label.
+            // Fold the case: the spelling is lost with a service's last instance, but the label must not change.
             WireTrouble::SERVICE => permissions.service_read(name).then(|| row(1.0).with("service_name", folded(name))),
             _ => permissions.node_read(name).then(|| row(1.0).with("node_name", name)),
         };

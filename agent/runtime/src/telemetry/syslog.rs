@@ -30,6 +30,8 @@ struct State {
 }
 
 impl Sender {
+    /// Creates a sender to the syslog socket at `path`.
+    ///
     /// # Errors
     /// When there can be no socket.
     pub(crate) fn new(path: &Path, Syslog { facility }: Syslog) -> io::Result<Self> {

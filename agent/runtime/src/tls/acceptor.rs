@@ -31,7 +31,7 @@ impl Acceptor {
         Ok(Self { without_p521: configure(reduced.into())?.into(), with_p521: configure(provider.into())?.into() })
     }
 
-    /// An error comes with the stream, which the caller may keep open until the client has read the alert.
+    /// Performs the handshake. An error comes with the stream, which may be kept open until the client has the alert.
     pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         stream: S,

@@ -7,8 +7,8 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use std::sync::Arc;
 
-/// The cluster's roots are trusted only for the cluster's own identities. An imported root may have signed anything, and a
-/// certificate without such an identity could pass for a server's.
+/// A client verifier that trusts the cluster's CA roots only for the cluster's own identities. An imported root may
+/// have signed anything, and a certificate without such an identity could pass for a server's.
 #[derive(Debug)]
 pub(super) struct ClusterTrust {
     /// Trusts the CA of the configuration.
@@ -36,7 +36,7 @@ impl ClientCertVerifier for ClusterTrust {
         if Identity::of(certificate) == Identity::External {
             return configured();
         }
-        // Without intermediates, or the agents of a secondary datacenter could pass for those of the primary.
+        // Ignore intermediates, or the agents of a secondary datacenter could pass for those of the primary.
         self.extended.verify_client_cert(certificate, &[], now).or_else(|error| configured().or(Err(error)))
     }
 

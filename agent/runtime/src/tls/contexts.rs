@@ -25,19 +25,19 @@ pub(super) type ClientVerifier = Arc<dyn ClientCertVerifier>;
 
 /// The acceptors and connectors in use. A reload replaces them all at once.
 pub(super) struct TlsContexts {
-    /// `None` without a certificate.
+    /// The acceptors of the three kinds of port. Each is `None` without a certificate.
     pub(super) https: Option<Acceptor>,
     pub(super) rpc: Option<Acceptor>,
     pub(super) grpc: Option<Acceptor>,
-    /// `None`: without TLS.
+    /// The connectors to servers. `None` if outgoing connections use no TLS.
     pub(super) connectors: Option<ServerConnectors>,
-    /// `None` without `verify_incoming`.
+    /// The client verifiers of the three kinds of port. Each is `None` without `verify_incoming`.
     pub(super) https_clients: Option<ClientVerifier>,
     pub(super) rpc_clients: Option<ClientVerifier>,
     pub(super) grpc_clients: Option<ClientVerifier>,
     /// The name that a certificate must have to be a server's; `None` if any will do.
     pub(super) server_name: Option<ServerName<'static>>,
-    /// The same name, if it is only required because this server's own certificate has it.
+    /// The servers' name, if `verify_server_hostname` is off but this server's own certificate has that name.
     pub(super) own_server_name: Option<ServerName<'static>>,
     /// When the first of the agent's certificates expires, in seconds since 1970.
     pub(super) earliest_expiry: Option<u64>,
@@ -59,7 +59,7 @@ impl TlsContexts {
         }
         let Some(certificate) = certificate else { return Peer::Unverified };
         let has_name = |name| verify_name(certificate, name).is_ok();
-        // The cluster's own CA signs any name that a client agent asks for.
+        // Check the identity before the name: the cluster's own CA signs any name that a client agent asks for.
         match Identity::of(certificate) {
             Identity::Agent(agent) => Peer::Agent(agent),
             Identity::Service | Identity::Root => Peer::Unverified,
@@ -69,9 +69,9 @@ impl TlsContexts {
     }
 }
 
-/// How servers are reached.
+/// The TLS connectors for connections to servers.
 pub(super) struct ServerConnectors {
-    /// With the agent's certificate, if it has one.
+    /// For ordinary connections: presents the agent's certificate, if it has one.
     pub(super) with_certificate: TlsConnector,
     /// For enrolment: without a certificate, and always verified.
     pub(super) for_enrolment: TlsConnector,
@@ -153,17 +153,17 @@ impl TlsMaterial {
     pub(super) fn expiring(&self, unix_s: u64) -> Vec<TlsError> {
         let files = [&self.https, &self.rpc].into_iter().filter_map(|files| files.own.as_ref());
         let mut expiring: Vec<TlsError> = files.filter_map(|own| own.expiring(unix_s)).collect();
-        // Both are often the same file.
+        // The HTTPS and server ports often use the same file.
         expiring.dedup_by_key(|error| error.to_string());
         expiring
     }
 
-    /// During a rotation there are several CAs for agents, and the latest expiry applies.
+    /// The validity of the last CA for servers to expire, in Unix seconds. There are several during a rotation.
     pub(super) fn authority_validity(&self) -> Option<(u64, u64)> {
         self.server_authorities().iter().filter_map(|authority| validity(authority)).max_by_key(|(_, end)| *end)
     }
 
-    /// The expiry of the CA for agents, if it is near.
+    /// An error if the CA that verifies servers has expired, or will soon.
     pub(super) fn authority_expiry(&self, unix_s: u64) -> Option<TlsError> {
         let valid = self.authority_validity()?;
         let at = rfc3339(valid.1.saturating_mul(1000));
@@ -177,7 +177,7 @@ impl TlsMaterial {
     pub(super) fn count_expiring(&self, unix_s: u64, limit_s: u64) -> usize {
         let files = [&self.https, &self.rpc].into_iter().filter_map(|files| files.own.as_ref());
         let mut periods: Vec<_> = files.map(|own| (own.not_before, own.not_after)).collect();
-        // Both are often the same file.
+        // The HTTPS and server ports often use the same file.
         periods.dedup();
         periods.extend(self.authority_validity());
         let is_due = |&(start, end): &(u64, u64)| {
@@ -186,7 +186,7 @@ impl TlsMaterial {
         periods.into_iter().filter(is_due).count()
     }
 
-    /// Only the certificates that are not among the old ones.
+    /// A copy without the certificates that `old` presents too, which leaves only the new ones.
     pub(super) fn without(&self, old: &Self) -> Self {
         let mut new = self.clone();
         for files in [&mut new.https, &mut new.rpc] {
@@ -232,7 +232,7 @@ impl TlsMaterial {
 
     fn https(&self, clients: Option<ClientVerifier>) -> Result<Option<Acceptor>, TlsError> {
         let Some(own) = self.own(&self.https) else { return Ok(None) };
-        // The last one is DNS (RFC 7858), which has a port of its own.
+        // `dot` is the ALPN name of DNS over TLS (RFC 7858), whose port uses this acceptor too.
         acceptor(&self.config.https, own, clients, &["h2", "http/1.1", "dot"]).map(Some)
     }
 
@@ -280,8 +280,8 @@ pub(super) fn connector(mut config: ClientConfig) -> TlsConnector {
     TlsConnector::from(Arc::new(config))
 }
 
-/// By default, rustls sends only the share that a server of the same name has last chosen. All servers have one name,
-/// and those of different releases choose differently.
+/// Always sends a post-quantum and a classical key share. By default, rustls sends only the one that a server of the
+/// same name last chose, but all servers have one name, and different releases choose differently.
 #[derive(Debug)]
 struct BothKeyShares;
 
@@ -304,7 +304,7 @@ fn unusable(port_config: &ListenerTls) -> impl FnOnce(Error) -> TlsError {
     |source| TlsError::Unusable { path, source }
 }
 
-/// `optional`: whether a client without a certificate completes the handshake.
+/// The verifier of a port's clients; `None` without `verify_incoming`. `optional`: a client may send no certificate.
 fn client_verifier<'a>(
     port_config: &ListenerTls,
     authorities: impl IntoIterator<Item = &'a CertificateDer<'static>>,
@@ -322,7 +322,7 @@ fn client_verifier<'a>(
     Ok(Some(Arc::new(ClientTrust { store, optional })))
 }
 
-/// `protocols` are offered by ALPN.
+/// Builds the TLS acceptor of a port, which offers `protocols` by ALPN.
 fn acceptor(
     port_config: &ListenerTls,
     own: &OwnCertificate,
@@ -347,7 +347,7 @@ fn versions(port_config: &ListenerTls) -> Vec<&'static SupportedProtocolVersion>
     if port_config.newest_only { vec![&TLS13] } else { vec![&TLS12, &TLS13] }
 }
 
-/// The cipher suites that are allowed. Those of TLS 1.3 always are.
+/// Restricts `provider` to the configured cipher suites. Those of TLS 1.3 are always allowed.
 fn restricted(mut provider: CryptoProvider, port_config: &ListenerTls) -> CryptoProvider {
     let is_allowed =
         |suite: CipherSuite| suite.as_str().is_some_and(|name| port_config.ciphers.iter().any(|cipher| cipher == name));

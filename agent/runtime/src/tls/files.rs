@@ -79,7 +79,7 @@ impl OwnCertificate {
         }
     }
 
-    /// Why others do not accept it at this time.
+    /// An error if the certificate has expired, or is not valid yet, at `unix_s`.
     pub(super) fn invalid(&self, unix_s: u64) -> Option<TlsError> {
         let path = self.path.clone();
         match unix_s {
@@ -89,7 +89,7 @@ impl OwnCertificate {
         }
     }
 
-    /// Whether the last tenth of its life has begun, and how many days of it are left.
+    /// An error with the remaining days, if the certificate is in the last tenth of its lifetime.
     pub(super) fn expiring(&self, unix_s: u64) -> Option<TlsError> {
         let left = self.not_after.saturating_sub(unix_s);
         let is_expiring = expires_soon((self.not_before, self.not_after), unix_s);
@@ -192,7 +192,7 @@ impl PortFiles {
             Err(
                 source @ rustls::Error::InvalidCertificate(CertificateError::Other(_) | CertificateError::BadSignature),
             ) => Some(TlsError::Unusable { path: own.path.clone(), source }),
-            // Peers may trust other CAs, a client agent needs no `serverAuth`, and times are reported separately.
+            // Peers may trust other CAs, a client agent needs no `serverAuth`, and expiry is reported separately.
             _ => None,
         }
     }

@@ -62,7 +62,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 /// The agent's certificates, and the CAs that it trusts.
 pub struct Tls {
     contexts: ArcSwap<TlsContexts>,
-    /// Signals that they were replaced.
+    /// Signals that `contexts` was replaced.
     changes: tokio::sync::watch::Sender<()>,
     /// The settings and certificates from which the contexts were built.
     material: Mutex<TlsMaterial>,
@@ -100,7 +100,7 @@ impl Tls {
             tracing::warn!("TLS: {defect}");
         }
         self.change(|material| {
-            // These do not come from the files that were read.
+            // Keep the parts that do not come from the files just read.
             read.roots = std::mem::take(&mut material.roots);
             read.issued = material.issued.take();
             read.grpc = material.grpc.take();
@@ -187,7 +187,7 @@ impl Tls {
         self.contexts.load().server_name.is_some()
     }
 
-    /// Whether this server's certificate has the servers' name, although that is not verified.
+    /// Whether this server's certificate has the servers' name, although `verify_server_hostname` is off.
     pub(crate) fn has_unverified_server_name(&self) -> bool {
         self.contexts.load().own_server_name.is_some()
     }
@@ -305,7 +305,7 @@ impl Tls {
             .ok()?;
 
         let session = Session::new(Port::Rpc, contexts, Some(stream.get_ref().1));
-        // A resumed handshake does not verify the certificate again.
+        // Check the expiry here, since a resumed handshake does not verify the certificate again.
         (!session.remaining().is_zero()).then_some((Box::new(stream), session))
     }
 
@@ -372,7 +372,7 @@ impl Tls {
         };
 
         if connectors.required && cause.kind() != io::ErrorKind::InvalidData {
-            // The connection was closed. A server without TLS does that too, but unlike one that has stopped, it still listens.
+            // Dial again to tell a stopped server from one without TLS, which also closes but still listens.
             dial().await.map_err(ConnectError::Unreachable)?;
         }
         if connectors.required || for_enrolment {

@@ -14,11 +14,11 @@ const FORMAT: u32 = 1;
 /// Maximum size of the CAs that a server sends, in bytes. A system's bundle would not fit into the response.
 const ADVERTISED_MAX: usize = 16 << 10;
 
-/// Certificates are in PEM.
+/// The CAs that the servers have sent, as they are persisted. The certificates are in PEM.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub struct ServerCas {
     format: u32,
-    /// The configured CAs when the others arrived.
+    /// The configured CAs at the time when `trusted` arrived. Once they change, `trusted` no longer applies.
     configured: String,
     trusted: String,
     /// CRC32C of `trusted`.
@@ -29,7 +29,7 @@ impl ServerCas {
     /// The name of the file in the data directory that persists these CAs.
     pub const FILE: &str = "server-cas.json";
 
-    /// A configured CA that is newer than all of the servers' stays trusted: the operator is introducing it.
+    /// Trusts the `advertised` CAs, and any configured CA that is newer than all of them: the operator is adding it.
     fn new(configured: &[CertificateDer<'static>], mut advertised: Vec<CertificateDer<'static>>) -> Self {
         let newest = advertised.iter().filter_map(|authority| validity(authority)).max();
         advertised.extend(configured.iter().filter(|authority| validity(authority) > newest).cloned());
@@ -42,7 +42,7 @@ impl ServerCas {
         }
     }
 
-    /// A file that cannot be used is ignored, with a warning.
+    /// Reads the saved CAs. A file that cannot be used is ignored, with a warning.
     pub fn load(data_dir: &Path) -> Self {
         let path = data_dir.join(Self::FILE);
         let saved = match std::fs::read(&path) {
@@ -84,7 +84,7 @@ impl Tls {
         Ok(tls)
     }
 
-    /// The CAs that this server sends to agents. None if agents that trusted only these would refuse it.
+    /// The CAs that this server sends to agents. Empty if agents that trusted only these would refuse this server.
     pub(crate) fn advertised_cas(&self) -> Vec<Vec<u8>> {
         let files = self.material().rpc.clone();
         let fits = files.authorities.iter().map(|authority| authority.len()).sum::<usize>() <= ADVERTISED_MAX;

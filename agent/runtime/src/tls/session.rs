@@ -9,7 +9,7 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often an open connection is checked against the date, which may jump.
+/// How often a connection's certificate expiry is checked against the wall clock, which may jump.
 const DATE_INTERVAL: Duration = Duration::from_secs(30);
 /// How long a connection outlasts a change of the trusted CAs, so that the restore which caused it gets its response.
 const CHANGE_GRACE: Duration = Duration::from_millis(1500);
@@ -27,9 +27,9 @@ pub(crate) struct Session {
     encrypted: bool,
     /// The client's certificates; empty if it sent none.
     chain: Vec<CertificateDer<'static>>,
-    /// Unix time in ms.
+    /// When the client's certificate expires, in Unix ms.
     expires_ms: u64,
-    /// The configuration that accepted them.
+    /// The TLS configuration that accepted the handshake.
     contexts: Arc<TlsContexts>,
 }
 
