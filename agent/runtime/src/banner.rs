@@ -99,7 +99,7 @@ fn encryption(resolved: &Resolved) -> &'static str {
     }
 }
 
-/// TLS between agents.
+/// Describes the TLS settings between agents, for the banner.
 fn tls(tls: &TlsConfig) -> String {
     let settings = [
         (tls.rpc.verify_incoming, "verify_incoming"),

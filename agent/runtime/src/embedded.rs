@@ -17,7 +17,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 
-/// Shorter than an agent's own limit, since a container runtime allows little time for a stop.
+/// Timeout for leaving the cluster. It is shorter than a standalone agent's: containers get little time to stop.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 enum State {
@@ -26,7 +26,7 @@ enum State {
     Stopped(String),
 }
 
-/// Dropping it makes the agent leave the cluster, and waits for that.
+/// An agent that runs inside another command. Dropping it makes the agent leave the cluster, and waits for that.
 pub struct EmbeddedAgent {
     state: watch::Receiver<State>,
     /// Dropping the sender stops the thread.
@@ -34,7 +34,7 @@ pub struct EmbeddedAgent {
 }
 
 impl EmbeddedAgent {
-    /// Returns at once. A failed start is reported by [`Self::stopped`].
+    /// Starts the agent on its own thread, and returns at once. A failed start is reported by [`Self::stopped`].
     ///
     /// # Errors
     /// If the thread cannot be created.

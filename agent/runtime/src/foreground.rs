@@ -49,9 +49,9 @@ async fn start_and_serve(
     sources: Box<dyn ConfigSource>,
     log: LogHandle,
 ) -> Result<ExitCode, StartError> {
-    // Caught before the start: by default these end the process. A reload that is requested meanwhile runs afterwards.
+    // Catch these before the start, since by default they end the process. An early reload request runs afterwards.
     let control_signals = Signals::new(&[Signal::SIGHUP, Signal::SIGUSR1]).map_err(StartError::Signals)?;
-    // By default, SIGQUIT dumps the memory, with its secrets.
+    // Catch SIGQUIT, since by default it dumps core, including secrets.
     let mut quit = Signals::new(&[Signal::SIGQUIT]).map_err(StartError::Signals)?;
     let agent = tokio::select! {
         agent = ManagedAgent::start(config, sources, log) => agent?,
@@ -90,7 +90,7 @@ async fn handle_signals(mut agent: ManagedAgent, mut control_signals: Signals, m
             Wakeup::External(Signal::SIGHUP) => agent.reload().await,
             Wakeup::External(Signal::SIGUSR1) => console::write(LogLevel::Info, &metrics::dump(&agent.running.handle)),
             Wakeup::External(Signal::SIGINT) => break !agent.config.leave.skip_leave_on_interrupt,
-            // A restart: the machine's programs go on, and keep their instances and locks.
+            // SIGQUIT is for restarts: without a leave, local services keep their registrations and locks.
             Wakeup::External(Signal::SIGQUIT) => break false,
             Wakeup::External(_) => break agent.config.leave.leave_on_terminate,
             Wakeup::Exited(exit_reason) => {
@@ -105,7 +105,7 @@ async fn handle_signals(mut agent: ManagedAgent, mut control_signals: Signals, m
     if should_leave { leave(agent, stop_signals).await } else { stop_without_leaving(agent, stop_signals).await }
 }
 
-/// A leader hands over first, so that the others need not wait for an election. A second signal cuts that short.
+/// Stops without leaving the cluster. A leader first transfers leadership, unless a second signal arrives.
 async fn stop_without_leaving(agent: ManagedAgent, mut stop_signals: Signals) -> ExitCode {
     tokio::select! {
         () = lictor_dispatch::forward::hand_over(&*agent.running.live.dispatcher) => {}

@@ -65,7 +65,7 @@ impl ManagedAgent {
             config = sources.complete(settings).map_err(StartError::Config)?;
         }
 
-        // Before the TLS files are loaded, so that a change during the start is noticed.
+        // Record the files' state before TLS loads them, so that a change during the start is noticed.
         let mut reloader = Reloader::new(&config, sources);
         preflight::check(&config)?;
         let running = assemble::start(&config, log).await?;
@@ -115,7 +115,7 @@ impl ManagedAgent {
     /// Lets requests in progress finish, and stops the agent. Returns `code`.
     pub(crate) async fn stop(self, code: ExitCode) -> ExitCode {
         let handle = &self.running.handle;
-        // This fails if nothing waits for the stop: neither a server port nor a request to leave.
+        // `send` fails if nothing waits for the stop: neither the server port nor a request to leave.
         if handle.stopping.send(()).is_ok() {
             // The server port takes no more requests. A write that it has taken must get its response.
             tokio::time::sleep(FLUSH_DELAY).await;

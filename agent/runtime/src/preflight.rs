@@ -26,6 +26,8 @@ impl PreflightError {
     }
 }
 
+/// Checks whether an agent could start with `config`, without binding a port or changing a file.
+///
 /// # Errors
 /// The first [`PreflightError`]. Files are read last, so that a missing one hides no wrong setting.
 pub fn check(config: &Resolved) -> Result<(), PreflightError> {

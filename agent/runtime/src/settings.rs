@@ -52,7 +52,7 @@ fn own_node(config: &Resolved, id: Uuid) -> Node {
     let mut meta = config.marked_node_meta();
     meta.insert("consul-network-segment".to_owned(), String::new());
     meta.insert(VERSION_META.to_owned(), CONSUL_LEVEL.to_owned());
-    // A member has it in its tags.
+    // An agent that gossips has its version in its gossip tags instead.
     if !config.gossips {
         meta.insert("lictor-version".to_owned(), VERSION.to_owned());
     }

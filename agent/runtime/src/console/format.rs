@@ -8,7 +8,7 @@ use tracing::{Event, Level, field};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime as _, SystemTime};
 
-/// The target of a sidecar's access log. It is written at any level, and its numbers are numbers in JSON.
+/// The `tracing` target of a sidecar's access log. It ignores the log level, and its JSON has unquoted numbers.
 pub const ACCESS_TARGET: &str = "lictor_sidecar::upstream::access";
 /// Maximum length of a message or field in bytes.
 const FIELD_MAX: usize = 4 << 10;
@@ -80,7 +80,7 @@ pub(crate) fn line(event: &Event<'_>, json: bool) -> String {
     compose(json, level(event), &module(event.metadata().target()), fields)
 }
 
-/// A line of the monitor itself, formatted as if it had been logged.
+/// Formats a warning that only one client of `agent/monitor` gets, as if it had been logged.
 pub(crate) fn own_line(json: bool, message: &str) -> String {
     compose(json, LogLevel::Warn, "agent.monitor", Fields { message: message.to_owned(), ..Fields::default() })
 }

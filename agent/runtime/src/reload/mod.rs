@@ -101,7 +101,7 @@ impl Reloadable {
     /// Reads and applies the configuration.
     pub(crate) async fn reload(&self, sources: &mut dyn ConfigSource) -> Reloaded {
         service_manager::reloading();
-        // Files are read on this thread, and clients of watches end on it.
+        // `read_again` blocks: it reads files, and ends the clients of configured watches.
         let reloaded = match tokio::task::block_in_place(|| sources.read_again()) {
             Ok((config, reloaded)) => match self.apply(&config).await {
                 Ok(()) => {
@@ -160,11 +160,11 @@ impl Reloadable {
         }
     }
 
-    /// The domains are part of every name in use, so like the node's name they stay until the next start.
+    /// Applies the DNS settings. The domains, like the node's name, stay until the next start: every name has them.
     fn apply_dns(&self, config: &Resolved) -> Result<(), DomainError> {
         let old = self.dns.load_full();
         let new = tokio::task::block_in_place(|| dns_settings(config))?;
-        // First, since the new settings empty the caches of replies.
+        // Set this first: storing the settings empties the reply caches, which must not refill with the old value.
         self.dispatcher.srv_default_port.store(config.dns_config.srv_default_port, Relaxed);
         self.dns.store(Arc::new(lictor_dns::Settings {
             domain: old.domain.clone(),
@@ -178,7 +178,7 @@ impl Reloadable {
         Ok(())
     }
 
-    /// The receivers of metrics and the prefix of their names stay until the next start.
+    /// Applies the filters of metrics. Their receivers and the prefix of their names stay until the next start.
     fn apply_metric_filters(&self, new: &Telemetry) {
         let handle = &self.dispatcher.handle;
         handle.telemetry.store(Arc::new(Telemetry {
@@ -189,7 +189,7 @@ impl Reloadable {
     }
 }
 
-/// Blocks while the host names of recursors are resolved.
+/// The settings of the DNS server. Blocks while the host names of recursors are resolved.
 fn dns_settings(config: &Resolved) -> Result<lictor_dns::Settings, DomainError> {
     let mut settings = dns::settings(&config.dns_config, config)?;
     let resolve = |host: &str, port| (host, port).to_socket_addrs().map(Iterator::collect);

@@ -99,7 +99,7 @@ fn digests(tls: &TlsConfig) -> Digests {
         for (setting, path) in ["ca_file", "ca_path", "cert_file", "key_file"].into_iter().zip(paths) {
             let Some(path) = path else { continue };
             let mut hasher = DefaultHasher::new();
-            // Reading a pipe would take its content from the agent.
+            // Hash only regular files: reading a pipe would consume the content that the agent needs.
             for file in files_below(path).unwrap_or_else(|_| vec![path.clone()]).iter().filter(|file| file.is_file()) {
                 std::fs::read(file).ok().hash(&mut hasher);
             }

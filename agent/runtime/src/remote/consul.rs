@@ -17,17 +17,17 @@ use std::fmt;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-/// The largest response is a snapshot. Callers have shorter timeouts.
+/// Limits of a request to Consul, large enough for a snapshot. Callers apply shorter timeouts.
 const LIMITS: Limits = Limits { timeout: Duration::from_secs(24 * 3600), size: 1 << 30 };
 
-/// By address, with the URL to use.
+/// The HTTP client and the base URL for each Consul server, by its configured address.
 type Clients = BTreeMap<String, (Client, Url)>;
 
 /// Keeps the connections to each server until the settings change.
 #[derive(Default)]
 pub(crate) struct ConsulTransport(Mutex<(Connection, Clients)>);
 
-/// Without the credentials.
+/// Omits the fields, which hold credentials.
 impl fmt::Debug for ConsulTransport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ConsulTransport").finish_non_exhaustive()
@@ -77,7 +77,7 @@ impl ConsulTransport {
         };
 
         let response = client.send(request, LIMITS).await.map_err(|error| {
-            // Its name may have another address by now.
+            // Drop the cached client, so that the server's name is resolved again.
             self.clients(to).1.remove(address);
             if let ClientError::Connect(cause) = error {
                 SendError::NotSent(cause)

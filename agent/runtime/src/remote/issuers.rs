@@ -60,7 +60,7 @@ impl Transport for HttpTransport {
             let url = lictor_base::redact::url(&request.endpoint.url);
             let url = url.split('?').next().unwrap_or_default();
             let result = self.exchange(request).await;
-            // Cached keys hide an outage from the callers.
+            // Log failures here: while the issuer's keys are cached, callers do not notice an outage.
             match &result {
                 Ok((200..300, _)) => {}
                 Ok((status, _)) => throttled!(warn, url, status, "the issuer of an auth method refused a request"),

@@ -15,7 +15,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-/// Vault may have to generate an RSA key.
+/// Limits of a request to Vault. The timeout allows for the generation of an RSA key.
 const LIMITS: Limits = Limits { timeout: Duration::from_secs(20), size: 1 << 20 };
 
 #[derive(Debug)]
@@ -45,7 +45,7 @@ fn tls(
     Ok(Settings { ca: ca.map(String::into_bytes), identity, insecure: *skip_verify, ..Settings::default() })
 }
 
-/// A standby that cannot forward a request redirects it to the active server.
+/// Sends a request, and follows one redirect: a standby that cannot forward it redirects to the active server.
 async fn exchange(server: &VaultServer, request: VaultRequest<'_>) -> Result<(u16, Bytes), BoxError> {
     let url = Url::parse(&format!("{}/v1/{}", server.address, request.path))?;
     let mut response = send(server, url.clone(), &request).await?;
