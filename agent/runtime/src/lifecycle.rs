@@ -86,7 +86,8 @@ impl ManagedAgent {
         let mut poll_files = tokio::time::interval(reload::POLL_INTERVAL);
 
         loop {
-            let has_file_work = config.auto_reload_config || pid_file.as_ref().is_some_and(|file| file.awaits_room);
+            let has_file_work =
+                config.auto_reload_config || pid_file.as_ref().is_some_and(|file| file.awaits_disk_space);
             tokio::select! {
                 value = &mut external => return Wakeup::External(value),
                 exit_reason = running.endings.recv() => return Wakeup::Exited(exit_reason),
@@ -94,8 +95,8 @@ impl ManagedAgent {
                     let _ = responder.send(reloader.reload(&running.live).await);
                 }
                 _ = poll_files.tick(), if has_file_work => {
-                    if let Some(file) = pid_file.as_mut().filter(|file| file.awaits_room) {
-                        file.awaits_room = PidFile::write(&file.path).is_err();
+                    if let Some(file) = pid_file.as_mut().filter(|file| file.awaits_disk_space) {
+                        file.awaits_disk_space = PidFile::write(&file.path).is_err();
                     }
                     if config.auto_reload_config && reloader.is_outdated() {
                         reloader.reload(&running.live).await;
@@ -131,17 +132,17 @@ impl ManagedAgent {
 /// The file that `pid_file` names. It holds the process ID while the agent runs.
 struct PidFile {
     path: PathBuf,
-    awaits_room: bool,
+    awaits_disk_space: bool,
 }
 
 impl PidFile {
     fn create(path: Option<&Path>) -> Option<Self> {
         let path = path?;
         match Self::write(path) {
-            Ok(()) => Some(Self { path: path.to_owned(), awaits_room: false }),
+            Ok(()) => Some(Self { path: path.to_owned(), awaits_disk_space: false }),
             Err(error) => {
                 tracing::error!("pid_file {} is not written: {error}", path.display());
-                is_full(&error).then(|| Self { path: path.to_owned(), awaits_room: true })
+                is_full(&error).then(|| Self { path: path.to_owned(), awaits_disk_space: true })
             }
         }
     }

@@ -417,7 +417,7 @@ impl AgentCertificate for Certificate<'_> {
     }
 
     fn validity(&self) -> Duration {
-        if self.tls.is_issued_valid() { self.tls.given_for() } else { Duration::ZERO }
+        if self.tls.is_issued_valid() { self.tls.issued_validity() } else { Duration::ZERO }
     }
 
     async fn rejected(&self) {

@@ -75,7 +75,7 @@ impl ChannelBody {
 
     /// The same body, holding a permit until it is dropped.
     #[must_use]
-    pub(crate) fn seated(self, permit: OwnedSemaphorePermit) -> Self {
+    pub(crate) fn with_permit(self, permit: OwnedSemaphorePermit) -> Self {
         Self { _permit: Some(permit), ..self }
     }
 

@@ -258,7 +258,7 @@ impl EffectRunner {
         if hub::is_news_of_own(&before, &local) {
             self.hub.told(Arc::clone(&local));
         }
-        self.handle.show_local(&local);
+        self.handle.publish_if_newer(&local);
     }
 
     /// Publishes and persists the gossip keys, before the change is acknowledged. If they cannot be written, the change lasts

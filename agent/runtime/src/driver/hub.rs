@@ -254,7 +254,7 @@ fn run(
                 }
             }
             Ok(Message::Local(local)) => {
-                handle.show_local(&local);
+                handle.publish_if_newer(&local);
                 hub.told(local, &mut answers);
             }
             Ok(Message::Evaluated(evaluated)) => hub.evaluated(*evaluated, &mut answers),

@@ -114,7 +114,7 @@ impl Handle {
 
     /// Publishes a local view, unless a newer one is published already. The state machine's thread calls it, and so
     /// does the hub's before it responds from that view: the client's next read must not show an older one.
-    pub(crate) fn show_local(&self, local: &Arc<LocalView>) {
+    pub(crate) fn publish_if_newer(&self, local: &Arc<LocalView>) {
         self.local.rcu(|current| Arc::clone(if current.version < local.version { local } else { current }));
     }
 

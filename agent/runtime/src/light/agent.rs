@@ -186,7 +186,7 @@ fn carry_out(effect: Effect, dispatcher: &Arc<Dispatcher>) {
         Effect::Persist { ticket: Some(ticket), .. } => {
             let _ = handle.mailbox.push(Lane::Disk, Event::Persisted { ticket, failed: None });
         }
-        Effect::PublishLocal(local) => handle.show_local(&local),
+        Effect::PublishLocal(local) => handle.publish_if_newer(&local),
         Effect::ServersChanged => handle.leadership.send_modify(|changes| *changes += 1),
         Effect::Answer { ticket, answer } => handle.answer(ticket, answer),
         // Light agents ignore the effects for gossip, files and probes.

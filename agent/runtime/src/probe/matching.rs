@@ -17,16 +17,16 @@ use tokio::time::timeout;
 static QUEUES: [Semaphore; COST_CLASSES] = [const { Semaphore::const_new(1) }; COST_CLASSES];
 
 /// One service's semaphores, one for each cost class. Each lets one match at a time into that class's queue.
-type Places = [Semaphore; COST_CLASSES];
+type ServiceSlots = [Semaphore; COST_CLASSES];
 
 /// The queue slots of each service that has a check with an `expect` pattern in progress.
 #[derive(Debug, Default)]
-pub(super) struct Turns(Mutex<BTreeMap<Arc<str>, Weak<Places>>>);
+pub(super) struct Turns(Mutex<BTreeMap<Arc<str>, Weak<ServiceSlots>>>);
 
 /// The `expect` pattern of one run of a check, with its service's queue slots.
 pub(super) struct Matcher {
     pattern: Arc<Pattern>,
-    places: Arc<Places>,
+    places: Arc<ServiceSlots>,
 }
 
 impl Turns {

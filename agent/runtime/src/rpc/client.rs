@@ -86,7 +86,7 @@ pub struct Client {
     pub(super) responses: Budget,
     pub(crate) state: OnceLock<Arc<State>>,
     /// The gossip keys to use until `state` is set.
-    first_keys: Vec<Key>,
+    initial_keys: Vec<Key>,
     /// The source of the agent's own token.
     pub(crate) resolver: OnceLock<Arc<TokenResolver>>,
     /// The open streams of consensus messages.
@@ -112,7 +112,7 @@ impl Client {
             batches: PendingBatches::default(),
             responses: Budget::default(),
             state: OnceLock::new(),
-            first_keys: Vec::new(),
+            initial_keys: Vec::new(),
             resolver: OnceLock::new(),
             envelopes: Mutex::default(),
             streams: AtomicU64::new(0),
@@ -129,12 +129,12 @@ impl Client {
     }
 
     #[must_use]
-    pub(crate) fn with_keys(self, first_keys: Vec<Key>) -> Self {
-        Self { first_keys, ..self }
+    pub(crate) fn with_keys(self, initial_keys: Vec<Key>) -> Self {
+        Self { initial_keys, ..self }
     }
 
     pub(crate) fn keys(&self) -> Vec<Key> {
-        self.state.get().map_or_else(|| self.first_keys.clone(), |state| state.gossip_keys.borrow().clone())
+        self.state.get().map_or_else(|| self.initial_keys.clone(), |state| state.gossip_keys.borrow().clone())
     }
 
     /// Sends the first request of a connection, and repeats it with credentials if the server asks for them.

@@ -221,7 +221,7 @@ impl Tls {
     }
 
     /// The remaining validity of the certificate that the servers have issued to this agent.
-    pub(crate) fn given_for(&self) -> Duration {
+    pub(crate) fn issued_validity(&self) -> Duration {
         let not_after = self.material().issued.as_ref().map_or(0, |issued| issued.not_after);
         Duration::from_secs(not_after.saturating_sub(clock::unix_ms() / 1000))
     }

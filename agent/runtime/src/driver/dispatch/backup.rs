@@ -49,7 +49,7 @@ impl Dispatcher {
                 result => result,
             };
         match result {
-            Ok(Some(Ok((saved, archive)))) => Ok((saved, archive.seated(permit))),
+            Ok(Some(Ok((saved, archive)))) => Ok((saved, archive.with_permit(permit))),
             Ok(Some(Err(reason))) => Err(refusal(reason)),
             // A lost read is repeated, so its outcome is never unknown.
             Ok(None) => Err(forward::refusal(self, Unserved::Unreachable)),
@@ -83,7 +83,7 @@ impl Dispatcher {
                 Some(self.client.save_by(server, RELAY_SAVE, rpc::encode(&(request, token, datacenter))).await)
             };
             match response {
-                Some(Ok(Ok((saved, archive)))) => return Ok((saved, archive.seated(permit))),
+                Some(Ok(Ok((saved, archive)))) => return Ok((saved, archive.with_permit(permit))),
                 Some(Ok(Err(reason))) => failure = forward::unserved_response(reason),
                 Some(Err(BackupError::Denied(reason))) => failure = refusal(reason),
                 Some(Err(BackupError::Failed(Failed::Refused(reason)))) => failure = Reply::text(500, reason),
@@ -119,7 +119,7 @@ impl Dispatcher {
         let BackupRequest { consistency, hops, budget_ms } = request;
         let permit = self.backup_permit().ok_or(Unserved::Busy)?;
         match self.try_to_save(consistency, token, hops, deadline(self, budget_ms)).await {
-            Attempt::Done(result) => Ok(result.map(|(saved, archive)| (saved, archive.seated(permit)))),
+            Attempt::Done(result) => Ok(result.map(|(saved, archive)| (saved, archive.with_permit(permit)))),
             Attempt::Unserved(reason) => Err(reason),
             Attempt::Lost => Err(Unserved::Unreachable),
         }

@@ -136,7 +136,7 @@ pub(crate) async fn serve(listener: Listeners, dispatcher: Arc<Dispatcher>, tls:
             if needs_roots(&slot, &dispatcher) {
                 let _ = timeout(clock::time_until(roots_deadline), tls.wait_for_roots()).await;
             }
-            if slot.is_from_server || may_shake_hands(&stream, from.ip(), &dispatcher).await {
+            if slot.is_from_server || admit_handshake(&stream, from.ip(), &dispatcher).await {
                 connection(stream, slot, dispatcher, &tls, bytes, stopping).await;
             } else {
                 slots::refuse(stream);
@@ -152,7 +152,7 @@ fn needs_roots(slot: &Slot, dispatcher: &Dispatcher) -> bool {
 
 /// Waits until admission control allows a client agent's handshake. Returns false if the agent closes first, or after
 /// `GREETING_TIMEOUT`. In a large cluster, agents wait longer than the queue's timeout, so this retries.
-async fn may_shake_hands(stream: &TcpStream, from: IpAddr, dispatcher: &Dispatcher) -> bool {
+async fn admit_handshake(stream: &TcpStream, from: IpAddr, dispatcher: &Dispatcher) -> bool {
     let deadline = clock::now() + GREETING_TIMEOUT;
     loop {
         let is_admitted = admission::handshake(dispatcher, from).await.is_ok();
