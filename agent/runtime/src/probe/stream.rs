@@ -147,7 +147,7 @@ impl Execution<'_> {
     }
 
     /// A check's TLS configuration. With `enable_agent_tls_for_checks`, the agent's certificate is presented, and its
-    /// CAs replace the machine's.
+    /// CAs replace the machine's. A monitor presents no certificate.
     pub(super) fn tls_config(&self, tls: &TlsOptions, protocols: &[&str]) -> ClientConfig {
         let (authorities, identity) = self.shared.agent_tls.as_deref().map(Tls::as_client).unwrap_or_default();
         let trust = match (tls.skip_verify, authorities.is_empty()) {
