@@ -9,10 +9,10 @@ use lictor_base::rng::Rng;
 use std::fmt;
 use uuid::{Builder, Uuid, Version};
 
-/// In the id of a cluster that chose Paxos, the bit that says that it runs it.
+/// The bit of a Paxos cluster's id that is set if the cluster runs Paxos, and clear if it fell back to Raft.
 const RUNS_PAXOS: u128 = 1;
 
-/// A kind of engine.
+/// A consensus algorithm.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Algorithm {
     #[default]
@@ -46,8 +46,8 @@ impl Algorithm {
         Self::ALL.into_iter().find(|algorithm| algorithm.name() == name)
     }
 
-    /// The id of a cluster that begins with this choice and so many servers; `drawn` is random. It is a UUID of version
-    /// 4 with Raft, and of version 8 with Paxos. One server alone runs Raft whatever it has chosen.
+    /// Makes the id of a new cluster with this many servers from the random UUID `drawn`. The id is a UUID of version 4
+    /// with Raft, and of version 8 with Paxos. A single server runs Raft regardless of its configuration.
     pub fn cluster_id(self, drawn: Uuid, servers: usize) -> Uuid {
         let marked = drawn.as_u128() & !RUNS_PAXOS | if servers > 1 { RUNS_PAXOS } else { 0 };
         match self {
@@ -56,18 +56,18 @@ impl Algorithm {
         }
     }
 
-    /// What the first servers of a cluster chose.
+    /// The algorithm that the cluster's first servers were configured with.
     pub fn chosen_by(cluster: Uuid) -> Self {
         if cluster.get_version() == Some(Version::Custom) { Self::Paxos } else { Self::Raft }
     }
 
-    /// What a cluster runs.
+    /// The algorithm that the cluster runs.
     pub fn of(cluster: Uuid) -> Self {
         if cluster.as_u128() & RUNS_PAXOS == 0 { Self::Raft } else { Self::chosen_by(cluster) }
     }
 
-    /// Whether a server that is configured with this may belong to a cluster. One that fell back to Raft takes both, so
-    /// that no configuration must be edited in the middle of a recovery.
+    /// Checks that a server configured with this algorithm may belong to `cluster`. A cluster that fell back from Paxos
+    /// to Raft accepts both, so that no configuration must be edited in the middle of a recovery.
     pub fn fits(self, cluster: Uuid) -> Result<(), Mismatch> {
         let running = Self::of(cluster);
         if self == running || self == Self::chosen_by(cluster) {

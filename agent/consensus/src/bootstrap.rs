@@ -38,7 +38,7 @@ pub struct Candidate {
     pub node: Uuid,
     pub engine: EngineId,
     pub expect: usize,
-    /// What it is configured with.
+    /// The algorithm that the server is configured with.
     pub algorithm: Algorithm,
     /// The cluster that the server already belongs to.
     pub cluster: Option<Uuid>,
@@ -56,7 +56,7 @@ pub struct Proposal {
 /// Messages between servers before there is a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Message {
-    /// `answer`: sent by a server that has started to one that has not; it is not answered in turn.
+    /// `by` has promised `proposal`. `answer` marks the reply of a server that has started, which gets no reply itself.
     Promised {
         proposal: Proposal,
         by: Member,
@@ -202,7 +202,7 @@ impl Bootstrap {
     pub fn receive(&mut self, message: Message) -> Vec<Output> {
         let mut out = Vec::new();
         if self.saving {
-            // It will be sent again.
+            // Drop the message while the promise is being written: the sender repeats it.
             return out;
         }
         match message {
@@ -221,7 +221,7 @@ impl Bootstrap {
         out
     }
 
-    /// A message of an engine of this cluster arrived: its members have started.
+    /// Handles a message from an engine of `cluster`, which proves that all members have promised that cluster.
     pub fn heard(&mut self, cluster: Uuid) -> Vec<Output> {
         let mut out = Vec::new();
         if !self.saving && self.promise.promised.as_ref().is_some_and(|bound| bound.cluster == cluster) {
@@ -254,7 +254,7 @@ impl Bootstrap {
         out
     }
 
-    /// Bound by a promise: this server must not join another cluster.
+    /// Whether this server has promised a proposal, and so must not join another cluster.
     pub const fn is_bound(&self) -> bool {
         self.promise.promised.is_some()
     }
@@ -329,7 +329,7 @@ impl Bootstrap {
         self.expect == 1 || self.candidates.keys().next() == Some(&self.me.node)
     }
 
-    /// A promise that was made under the former value still binds.
+    /// Changes `bootstrap_expect`. A promise that was made under the former value still binds.
     pub const fn set_expect(&mut self, expect: usize) {
         self.expect = expect;
     }
@@ -392,7 +392,7 @@ impl Bootstrap {
         if self.obstacle().is_some() || self.expected_members() != proposal.members {
             return;
         }
-        // The servers were configured otherwise when it was made.
+        // The proposal was made while the servers were configured with another algorithm.
         if self.algorithm.fits(cluster).is_err() {
             return self.refuse(cluster, out);
         }
@@ -402,8 +402,8 @@ impl Bootstrap {
         self.save(out);
     }
 
-    /// A proposer that gossip no longer shows has failed. One that it has never shown gets some time to appear: gossip
-    /// may lag behind the message, or this server was restarted.
+    /// Whether the proposer, which gossip does not list now, counts as failed. If gossip has never listed it, it gets
+    /// `PROPOSER_TIMEOUT` to appear: gossip may lag behind the message, or this server was restarted.
     fn has_failed(&mut self, proposal: &Proposal) -> bool {
         if self.seen.contains(&proposal.proposer) {
             return true;
@@ -417,7 +417,7 @@ impl Bootstrap {
         }
     }
 
-    /// The refusal is persisted first, and sent when the proposal arrives again.
+    /// Refuses the proposal of `cluster`. The refusal is persisted first, and sent when the proposal arrives again.
     fn refuse(&mut self, cluster: Uuid, out: &mut Vec<Output>) {
         if self.started || self.promise.refused.len() >= REFUSALS_MAX {
             return;

@@ -1,6 +1,6 @@
 //! Timing and bounds, which are the same for every engine.
 
-/// Number of ticks between two heartbeats of a leader. It is not scaled: followers may have a lower multiplier.
+/// Number of ticks between a leader's heartbeats. The multiplier does not apply: followers may have a lower one.
 pub(super) const HEARTBEAT_TICKS: u64 = 2;
 /// Minimum number of ticks that a follower waits before it stands for election. It waits less than twice as many.
 pub(super) const ELECTION_TICKS: u32 = 10;
@@ -13,7 +13,7 @@ pub(super) const MEMBERS_MAX: usize = 256;
 /// Maximum size of the entries that wait for a follower's disk. Beyond it further ones are dropped, and the leader sends
 /// them again.
 pub(super) const UNWRITTEN_BYTES_MAX: usize = 64 << 20;
-/// Maximum size of what one turn returns to be applied.
+/// Maximum size in bytes of the committed entries that one call of `Engine::ready` returns.
 pub(super) const TURN_BYTES_MAX: usize = 4 << 20;
 
 /// How an engine is set up.
@@ -26,7 +26,7 @@ pub struct Config {
     /// Maximum number of entries that a compaction leaves to peers that lag (Consul's `raft_trailing_logs`). They take at most
     /// half of `log_bytes_max`. More are kept for a peer that was sent a snapshot.
     pub trailing_entries: usize,
-    /// Paxos only: of the servers that can be elected, the one with the highest priority is.
+    /// Election priority, for Paxos only: among the eligible servers, the one with the highest priority is elected.
     pub priority: u32,
 }
 
@@ -37,7 +37,7 @@ impl Default for Config {
 }
 
 impl Config {
-    /// The shortest election timeout.
+    /// The shortest election timeout, in ticks.
     pub fn election_ticks(&self) -> u64 {
         u64::from(ELECTION_TICKS * self.multiplier.clamp(1, MULTIPLIER_MAX))
     }

@@ -65,7 +65,7 @@ fn directory(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."))
 }
 
-/// The segments in the directory of a store's database. They are locked too, against a copy of the database beside it.
+/// The segment files beside a store's database. Each is locked too, in case a copy of the database is opened there.
 #[derive(Debug)]
 pub struct FileDirectory {
     path: PathBuf,
@@ -74,7 +74,7 @@ pub struct FileDirectory {
 }
 
 impl FileDirectory {
-    /// Touches no file yet.
+    /// Refers to the directory that contains `database`, without accessing any file.
     pub fn beside(database: &Path) -> Self {
         Self { path: directory(database).to_owned(), watermark: OnceLock::new(), boot_id: String::new() }
     }
@@ -140,9 +140,9 @@ impl Directory for FileDirectory {
             return os::write_all_at(file, content, 0);
         }
         let path = self.path.join(WATERMARK);
-        // Truncating it first would give up its block, which a full disk does not return.
+        // Do not truncate the file: that would free its disk block, and on a full disk no new one can be allocated.
         let Ok(file) = private_file_options().write(true).create(true).truncate(false).open(&path) else {
-            // For lack of descriptors, for example. The store works without a watermark, but not with an outdated one.
+            // Opening fails without file descriptors, for example. No watermark is safe, but an outdated one is not.
             return remove_if_present(&path);
         };
         os::write_all_at(&file, content, 0)?;

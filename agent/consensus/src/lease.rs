@@ -31,14 +31,14 @@ pub struct Lease {
 }
 
 impl Lease {
-    /// `tick` must be that of the engine. The multiplier has no effect.
+    /// Creates an expired lease. `tick` is the duration of one tick of the engine. The multiplier has no effect.
     pub fn new(tick: Duration, _multiplier: u32) -> Self {
         // A voter also counts the tick during which the request arrived, hence one less.
         let duration = tick * (ELECTION_TICKS - 1);
         Self { duration: duration - duration / DRIFT, requests: BTreeMap::new(), until: None, epoch: 0 }
     }
 
-    /// A request is about to be sent. `request_id` must increase with every call.
+    /// Records a read-index request that is about to be sent. `request_id` must increase with every call.
     pub fn asked(&mut self, request_id: u64, status: &Status, now: Instant) {
         self.observe(status);
         if !status.leading {
@@ -55,7 +55,7 @@ impl Lease {
         self.requests.get(&request_id).map(|(at, _)| *at)
     }
 
-    /// A request was answered. Returns the time until which default reads need no request.
+    /// Records the response to a read-index request. Returns when the lease expires, if there is one.
     pub fn answered(&mut self, request_id: u64, status: &Status) -> Option<Instant> {
         self.observe(status);
         let (at, epoch) = self.requests.remove(&request_id)?;
@@ -68,13 +68,13 @@ impl Lease {
         self.until(status)
     }
 
-    /// The current lease. To be called after every turn, so that its loss is published.
+    /// When the current lease expires. Call it after every turn of the engine, so that a lost lease is published.
     pub fn until(&mut self, status: &Status) -> Option<Instant> {
         self.observe(status);
         if status.leading && status.settled && !status.transferred { self.until } else { None }
     }
 
-    /// Members changed: the quorum that answered may not be the one that elects the next leader.
+    /// Ends the lease. Needed when the members change: the next leader may be elected by a different quorum.
     pub fn void(&mut self) {
         self.requests.clear();
         self.until = None;

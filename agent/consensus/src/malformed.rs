@@ -1,4 +1,4 @@
-//! Messages from peers and records from disk, at the decoders and in a running engine: see `lictor_agent::malformed`.
+//! Fuzz targets for messages from peers and records from disk: see `lictor_agent::malformed`.
 
 use super::bootstrap::{Bootstrap, Candidate, Message as BootstrapMessage, Output, PromiseDecodeError};
 use super::raft::codec::{Entry, SnapshotHandle, Vote};
@@ -21,7 +21,7 @@ const TURNS: usize = 64;
 /// Number of ticks that an engine runs after the input: enough for several elections.
 const TICKS: usize = 64;
 
-/// A message to a follower and to a leader, each of three servers: it must stop neither, now or later.
+/// Feeds a message to a follower and to a leader of a three-server cluster. Neither may panic, now or later.
 pub fn envelope(bytes: &[u8]) -> Verdict {
     let envelope = Envelope::decode(bytes).map_err(|bad: BadEnvelope| bad.to_string())?;
     assert_round_trip(&envelope, Envelope::encode, Envelope::decode);
@@ -77,7 +77,7 @@ pub fn envelopes() -> Seeds {
     seeds
 }
 
-/// A record of the log, of the vote or of a snapshot, as the only server of a cluster finds it when it starts.
+/// Decodes a log, vote or snapshot record, and starts the only server of a cluster from it.
 pub fn record(bytes: &[u8]) -> Verdict {
     let mut accepted = false;
     let snapshot = bootstrap(&members(1));
@@ -139,7 +139,7 @@ pub fn records() -> Seeds {
     seeds
 }
 
-/// A bootstrap message.
+/// Decodes a bootstrap message, and feeds it to a server that is bootstrapping.
 pub fn bootstrap_message(bytes: &[u8]) -> Verdict {
     let message = BootstrapMessage::decode(bytes).ok_or("no bootstrap message of this format")?;
     assert_round_trip(&message, BootstrapMessage::encode, |bytes| BootstrapMessage::decode(bytes).ok_or(()));
@@ -169,7 +169,7 @@ pub fn bootstrap_messages() -> Seeds {
     vec![("promised", promised.expect("a proposer sends its promise to all")), ("refused", refused.encode().to_vec())]
 }
 
-/// A persisted bootstrap promise.
+/// Starts a bootstrap from these bytes as its persisted promise.
 pub fn promise(bytes: &[u8]) -> Verdict {
     let mut server = Bootstrap::new(member(1), 3, Algorithm::Raft, Some(bytes))
         .map_err(|bad: PromiseDecodeError| bad.to_string())?;

@@ -45,7 +45,7 @@ pub(crate) fn write_all_at(file: &File, data: &[u8], offset: u64) -> io::Result<
 
 /// Whether the system or the process may open no more files. There is no [`io::ErrorKind`] for that.
 pub(crate) fn is_too_many_open_files(error: &io::Error) -> bool {
-    // The same numbers on Linux, macOS and the BSDs. Windows has no such limit, and 23 is a damaged disk there.
+    // These codes are the same on Linux, macOS and the BSDs. Windows has no such limit; its 23 means a damaged disk.
     const ENFILE: i32 = 23;
     const EMFILE: i32 = 24;
     cfg!(unix) && matches!(error.raw_os_error(), Some(ENFILE | EMFILE))

@@ -1,8 +1,8 @@
 //! Which entries a compaction keeps, although its snapshot covers them.
 //!
-//! The last ones stay for any peer that was away for a moment. A peer that was sent a snapshot also needs all that was
-//! written since. Without those it would be sent the next snapshot, and never catch up if each takes it longer than
-//! the log takes to fill.
+//! The last entries stay for any peer that was away briefly. A peer that was sent a snapshot also needs all entries
+//! since then. Without them it would need another snapshot, and never catch up if installing one takes longer than the
+//! log takes to fill.
 
 use crate::{Config, Peer};
 use std::collections::BTreeMap;

@@ -5,8 +5,8 @@ use super::codec::{Ballot, Body, Header, Heartbeat};
 use super::instance::Instance;
 use crate::{Index, Peer, Refused};
 
-/// This server's share of a lease: until the tick `until`, it promises nothing to another proposer. The crate would
-/// promise any higher ballot at once.
+/// This server's grant of a leader's lease: until the tick `until`, it promises nothing to another proposer. On its
+/// own, `omnipaxos` would promise any higher ballot at once.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct LeaseGrant {
     /// The leader's ballot. `None` if the holder is not known, as after a restart.
@@ -53,7 +53,7 @@ impl Paxos {
         accepts_proposer
     }
 
-    /// Phase 1b.
+    /// Handles a `Prepare` (phase 1b): promises its ballot, unless a lease or a higher promise forbids that.
     pub(super) fn on_prepare(&mut self, from: Peer, header: Header, succeeds: Option<Ballot>, prepare: Body) {
         let free =
             !self.has_granted_lease() || self.grant.to.is_some_and(|to| to == header.ballot || Some(to) == succeeds);
@@ -63,7 +63,8 @@ impl Paxos {
         }
     }
 
-    /// Phase 2b, and `Decide`. While the disk is behind, the message is dropped, and requested again later.
+    /// Handles `Sync`, `Accept` (phase 2b) and `Decide`. While the disk is behind, the message is dropped, and
+    /// requested again later.
     pub(super) fn on_accept(&mut self, from: Peer, header: Header, accept: Body) {
         if !self.is_congested()
             && let Some(instance) = &mut self.instance
@@ -95,8 +96,8 @@ impl Paxos {
             self.catch_up_from(from);
         }
 
-        // The answer does not wait for the disk, or a slow one would look like a dead server. But it confirms only a
-        // ballot that a crash cannot make this server forget.
+        // The response does not wait for the disk, or a slow disk would look like a dead server. But it confirms the
+        // heartbeat's round only if the promised ballot is already durable.
         let round = if self.promise_is_durable() { heartbeat.round } else { 0 };
         self.send(from, Body::HeartbeatResponse { round, accepted: self.durably_accepted() });
         Ok(())

@@ -7,16 +7,16 @@ use serde::{Deserialize, Serialize};
 
 /// First byte of every record in the log store. Raft's begin with 1, so neither engine reads those of the other.
 const FORMAT: u8 = 2;
-/// Maximum of ballots and of all other numbers that come in. Counting on from there cannot overflow.
+/// Upper limits for received ballots and for all other received numbers, so that incrementing them cannot overflow.
 pub(super) const BALLOT_MAX: Ballot = Ballot::MAX - MEMBERS_MAX as Ballot;
 const NUMBER_MAX: u64 = (usize::MAX >> 1) as u64;
 /// Memory that an entry is assumed to take beside its command, in bytes.
 const ENTRY_COST: usize = 64;
 
-/// The paper's proposal number. Each belongs to one voter: see [`Configuration::owner`]. 0 stands for none.
+/// A Paxos proposal number. Each belongs to one voter: see [`Configuration::owner`]. 0 stands for none.
 pub(crate) type Ballot = u32;
 
-/// An entry of the log. Two logs that have one of the same ballot at the same index are equal up to there.
+/// A log entry. If two logs have entries of the same ballot at the same index, they are equal up to that index.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Entry {
     /// The ballot in which it was first proposed.
@@ -36,7 +36,7 @@ pub(crate) enum Value {
 /// The servers that agree on the entries from one stop sign to the next.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Configuration {
-    /// The index of the stop sign that it follows.
+    /// The index of the stop sign with which this configuration began.
     pub(super) since: u64,
     /// The ballot of that stop sign, and the lowest one of this configuration.
     pub(super) ballot: Ballot,
@@ -54,7 +54,7 @@ pub(crate) struct SnapshotHandle {
 /// What an acceptor must remember, and how much of its log it knows to be decided.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Vote {
-    /// Nothing of a lower ballot is accepted. It never falls, not even from one configuration to the next.
+    /// The promised ballot: no lower one is accepted. It never decreases, even from one configuration to the next.
     pub promised: Ballot,
     /// The ballot in which the log was accepted in this configuration.
     pub accepted: Ballot,
@@ -77,9 +77,9 @@ pub(crate) struct Message {
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Header {
-    /// [`Configuration::since`].
+    /// The sender's configuration, identified by its [`Configuration::since`].
     pub(super) configuration: u64,
-    /// [`Vote::promised`]: for a proposer, its own ballot.
+    /// The sender's [`Vote::promised`]: for a proposer, its own ballot.
     pub(super) ballot: Ballot,
     pub(super) decided: u64,
 }
@@ -114,7 +114,7 @@ pub(super) enum Body {
     PrepareAgain,
 
     Heartbeat(Heartbeat),
-    /// `accepted` repeats the last `Accepted`, which may have been lost.
+    /// Acknowledges a heartbeat. `accepted` repeats the last `Accepted`, which may have been lost.
     HeartbeatResponse {
         round: u64,
         accepted: u64,
@@ -149,11 +149,11 @@ pub(super) enum Body {
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Heartbeat {
-    /// The proposer was elected.
+    /// Whether the sender is the elected leader, rather than a candidate.
     pub(super) leads: bool,
     pub(super) round: u64,
     pub(super) last: u64,
-    /// What the receiver has reported as accepted in this ballot.
+    /// The last index that the receiver has reported as accepted in this ballot.
     pub(super) accepted: u64,
 }
 
@@ -162,7 +162,7 @@ pub(super) struct Heartbeat {
 pub(super) struct ElectionStatus {
     /// The sender has received the receiver's `Leaderless`, so the link works in both directions.
     pub(super) is_mutual: bool,
-    /// `None` unless the sender could be elected.
+    /// The sender's rank as a candidate; `None` if it cannot be elected.
     pub(super) rank: Option<Rank>,
 }
 
@@ -264,7 +264,7 @@ impl Body {
         }
     }
 
-    /// Whether it must keep its place among the messages that carry entries.
+    /// Whether this message must be delivered in order with the messages that carry entries.
     pub(super) const fn is_ordered(&self) -> bool {
         !matches!(
             self,
@@ -296,12 +296,12 @@ impl Message {
         if let Body::State(handle) = &self.body { Some(Index(handle.index)) } else { None }
     }
 
-    /// Whether a correct engine could have sent it.
+    /// Whether a correct engine could have sent this message.
     pub(super) fn is_sane(&self) -> bool {
         let Header { ballot, decided, .. } = self.header;
         let is_body_valid = match &self.body {
             Body::Prepare { accepted, last, .. } => *accepted <= ballot && (decided..=NUMBER_MAX).contains(last),
-            // The proposer may have learnt more than the acceptor holds.
+            // The suffix may start beyond `last`: the proposer may have learnt more entries than the acceptor holds.
             Body::Promise { accepted, last, suffix } => {
                 *accepted <= ballot
                     && (decided..=NUMBER_MAX).contains(last)

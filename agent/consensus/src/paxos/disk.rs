@@ -22,16 +22,16 @@ pub(super) struct Queued {
     pub(super) installs: bool,
 }
 
-/// See the module documentation.
+/// Tracks the durable state, the batches that are being written, and the messages that wait for them.
 #[derive(Debug, Default)]
 pub(super) struct Disk {
     durable: Content,
     /// The vote of the last batch, synced or not.
     pub(super) written: Vote,
-    /// The decided index alone is written once a tick: if it is lost, peers report it again.
+    /// Set by each tick. A change of only the decided index is written once per tick: peers repeat it if it is lost.
     pub(super) decided_is_due: bool,
     queued: VecDeque<Queued>,
-    /// Totals of `queued`.
+    /// Total size of the entries in `queued`, and the number of its batches that install a snapshot.
     bytes: usize,
     installs: usize,
     /// Number of ticks for which the first of `queued` has been waited for.

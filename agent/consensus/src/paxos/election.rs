@@ -1,4 +1,4 @@
-//! Which server proposes. Paxos is safe with any number of proposers; this only ensures that there is one.
+//! Leader election. Paxos is safe with any number of proposers; the election only ensures that there is one.
 //!
 //! The rule is that of Omni-Paxos's ballot leader election: a server can be elected if it reaches a majority, whatever
 //! its log. Servers without a leader announce that to the voters. One that exchanges announcements with a majority
@@ -21,20 +21,20 @@ const LAG_MAX: u64 = 1024;
 const WRITING_TIMEOUTS_MAX: u64 = 4;
 /// Number of election timeouts after which a candidate gives up phase 1.
 const CANDIDACY_TIMEOUTS: u64 = 8;
-/// How often that limit doubles after consecutive failures, so that slow disks and links still elect a leader.
+/// Maximum number of times that `CANDIDACY_TIMEOUTS` doubles after failures. Slow disks and links need the extra time.
 const BACKOFF_MAX: u32 = 5;
 
 #[derive(Debug, Default)]
 pub(super) struct Election {
-    /// The tick from which this server is without a leader, unless it hears of a proposer before.
+    /// The tick from which this server counts as leaderless, unless it hears from a proposer first.
     due: u64,
-    /// Since when it could be elected.
+    /// The tick since which this server has been eligible for election.
     eligible: Option<u64>,
     /// The tick at which this server last became a candidate.
     candidate_since: u64,
-    /// Number of its candidacies that timed out since it last had a leader, up to [`BACKOFF_MAX`].
+    /// Number of this server's candidacies that timed out since it last had a leader, up to [`BACKOFF_MAX`].
     backoff: u32,
-    /// The last announcement of each other member without a leader, with their promise and the tick.
+    /// The last `Leaderless` message of each other member, with the sender's promised ballot and the tick of arrival.
     others: BTreeMap<Peer, (ElectionStatus, Ballot, u64)>,
 }
 
@@ -55,15 +55,15 @@ impl Paxos {
         self.election.others.insert(from, (status, header.ballot, self.now));
         let own = self.log.vote;
         if self.leads() && header.ballot > own.promised {
-            // It has promised a proposer that failed, and can follow only a higher ballot.
+            // The sender has promised the higher ballot of a failed proposer, so this leader must outbid that ballot.
             self.campaign(header.ballot, Some(own.promised));
         } else if status.is_mutual && header.decided > own.decided + LAG_MAX {
             self.catch_up_from(from);
         }
     }
 
-    /// A candidate's heartbeats keep its followers from other elections, and servers that cannot store a promise
-    /// still respond to them. Without a limit, it would wait for those promises for ever.
+    /// Ends a candidacy that takes too long. The candidate's heartbeats suppress other elections, and servers that
+    /// cannot store a promise still respond to them, so it would otherwise wait for those promises for ever.
     fn limit_candidacy(&mut self) {
         let limit = (CANDIDACY_TIMEOUTS * self.config.election_ticks()) << self.election.backoff;
         if self.leader().is_some() {
@@ -75,7 +75,7 @@ impl Paxos {
         }
     }
 
-    /// Whether elections no longer wait for this server's disk.
+    /// Whether this server's disk has been stalled for so long that elections no longer wait for it.
     fn is_stalled(&self) -> bool {
         self.disk.stalled() >= WRITING_TIMEOUTS_MAX * self.config.election_ticks()
     }

@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The crate's id of every configuration: messages of other ones never reach it.
 const CONFIGURATION: u32 = 1;
 
-/// See the module documentation.
+/// One `omnipaxos` instance, with the translation between its messages and ours.
 pub(super) struct Instance {
     paxos: OmniPaxos<Entry, LogAdapter>,
     storage: LogAdapter,
@@ -33,7 +33,7 @@ pub(super) struct Instance {
     succeeds: Option<Ballot>,
 }
 
-/// The crate's id of a voter: it sizes vectors by the greatest one.
+/// The `omnipaxos` id of a voter: its position, from 1. Ids must be small, since the greatest sets the size of vectors.
 fn dense(configuration: &Configuration, peer: Peer) -> Option<u64> {
     configuration.members.voters.iter().position(|voter| voter.engine == peer).map(|place| place as u64 + 1)
 }
@@ -47,7 +47,7 @@ const fn sequence((session, counter): Sequence) -> SequenceNumber {
     SequenceNumber { session, counter }
 }
 
-/// `None` if the suffix does not join the log, or would cut off decided entries.
+/// Converts a suffix for `omnipaxos`. `None` if it would leave a gap in the log, or cut off decided entries.
 fn log_sync(log: &Log, suffix: Suffix) -> Option<LogSync<Entry>> {
     let joins = suffix.after <= log.last() && suffix.last() >= log.vote.decided;
     let Suffix { after, entries } = joins.then(|| log.unknown_part(suffix))?;
@@ -63,7 +63,7 @@ impl Instance {
         let storage =
             LogAdapter::new(ballot(configuration, log.vote.promised), ballot(configuration, log.vote.accepted));
         let mut paxos = storage.with_log(log, || cluster.build_for_server(server, storage.clone())).ok()?;
-        // It would ask all peers to prepare it again; `learner.rs` asks the leader, once that is known.
+        // Discard the new instance's `PrepareReq` to all peers: `learner.rs` asks only the leader, once that is known.
         paxos.take_outgoing_messages(&mut Vec::new());
         let promised = BTreeSet::new();
         let synced = BTreeMap::new();
@@ -77,7 +77,7 @@ impl Instance {
         log: &mut Log,
         succeeds: Option<Ballot>,
     ) -> Option<Self> {
-        // The crate takes the ballot after its promise.
+        // `omnipaxos` campaigns with the ballot after its promise, so start it one ballot lower.
         log.vote.promised -= 1;
         let acceptor = Self::acceptor(configuration, me, log);
         log.vote.promised += 1;
@@ -91,14 +91,14 @@ impl Instance {
         self.paxos.get_current_leader().is_some_and(|(_, accepts)| accepts)
     }
 
-    /// Whether this acceptor has done its part of phase 1, and others have not.
+    /// Whether this proposer has the promise of `peer`, but is still in phase 1, waiting for other promises.
     pub(super) fn keeps_waiting(&self, peer: Peer) -> bool {
         !self.accepts() && self.promised.contains(&peer)
     }
 
-    /// Only on a proposer in phase 2: anywhere else the crate would silently forward or buffer the entry.
+    /// Appends an entry. Only for a proposer in phase 2: otherwise `omnipaxos` silently forwards or buffers it.
     pub(super) fn propose(&mut self, log: &mut Log, entry: Entry) {
-        // It refuses only after a stop sign of its own kind.
+        // `append` fails only after a stop sign of `omnipaxos` itself, which lictor never uses.
         let _ = self.storage.with_log(log, || self.paxos.append(entry));
     }
 
@@ -115,7 +115,7 @@ impl Instance {
         }
     }
 
-    /// A message of the promised ballot. What does not fit is dropped, as a network would.
+    /// Passes a message of the promised ballot to `omnipaxos`. A duplicate or inapplicable message is dropped.
     pub(super) fn receive(&mut self, log: &mut Log, from: Peer, header: Header, body: Body) {
         if let Some(message) = self.admit(log, from, header, body) {
             self.handle(log, from, message);
@@ -150,7 +150,7 @@ impl Instance {
                 }
                 PaxosMsg::Promise(Promise { n, n_accepted, decided_idx, accepted_idx: last as usize, log_sync })
             }
-            // A late one would cut off entries that this server has accepted since.
+            // A delayed `Sync` would cut off entries that this server has accepted since.
             Body::Sync(_, suffix) if log.vote.accepted == header.ballot && suffix.last() < log.last() => return None,
             Body::Sync(number, suffix) => {
                 let decided_idx = decided_idx.min(suffix.last() as usize);
@@ -170,8 +170,8 @@ impl Instance {
         })
     }
 
-    /// What the crate wants to send. To be called before and after each message of phase 1: the crate would merge new
-    /// entries into an unsent message of an earlier session, and a suffix is judged by the log that it was cut from.
+    /// Takes the outgoing messages of `omnipaxos`. Call it before and after each message of phase 1, or new entries are
+    /// merged into an unsent message of an earlier session, and a suffix is checked against a changed log.
     pub(super) fn outgoing(&mut self, log: &Log) -> Vec<(Peer, Body)> {
         let mut messages = Vec::new();
         self.paxos.take_outgoing_messages(&mut messages);
@@ -187,9 +187,9 @@ impl Instance {
         outgoing
     }
 
-    /// The crate puts all that a peer lacks into one message, however much that is.
+    /// Converts a message of `omnipaxos` into ours. That crate does not limit sizes, so long ones are split.
     fn bodies(&mut self, log: &Log, to: Peer, message: PaxosMsg<Entry>) -> Vec<Body> {
-        // An acceptor that has accepted in a ballot must hold all that its proposer adopted, so that is never cut.
+        // Never split the entries adopted from earlier ballots: to accept in a ballot, an acceptor needs them all.
         let cut = |entries| pieces(entries, |entry| entry.ballot == log.vote.promised).into_iter();
         match message {
             PaxosMsg::Promise(Promise { log_sync: Some(sync), .. })
@@ -223,7 +223,7 @@ impl Instance {
         }
     }
 
-    /// `None` if the acceptor was not sent the log, and can use nothing that follows it.
+    /// The sequence number of the next message to `to`. `None` if it has had no `Sync`, which must come first.
     fn next_number(&mut self, to: Peer) -> Option<Sequence> {
         let (session, counter) = self.synced.get_mut(&to)?;
         *counter += 1;

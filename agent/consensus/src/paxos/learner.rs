@@ -24,12 +24,12 @@ const FETCH_BYTES_MAX: usize = 8 << 20;
 
 #[derive(Debug, Default)]
 pub(super) struct Learner {
-    /// Rises with all progress, and with each request.
+    /// A counter that rises with all progress and with each request. If it stands still, a message may be lost.
     steps: u64,
     source: Option<Source>,
-    /// Members that have all that is decided here, up to this index, and wait for more.
+    /// Non-voting members that have caught up and wait for more decided entries, each with the index that it has.
     waiting: BTreeMap<Peer, u64>,
-    /// Peers to which the state is on its way.
+    /// Peers to which a snapshot is being sent.
     sending_state: BTreeSet<Peer>,
 }
 
@@ -37,10 +37,10 @@ pub(super) struct Learner {
 #[derive(Clone, Copy, Debug)]
 struct Source {
     peer: Peer,
-    /// The tick and the number of steps at which it last showed that something is missing.
+    /// The tick, and `Learner::steps`, when the peer last showed that this server lacks entries.
     at: u64,
     steps: u64,
-    /// The tick at which it was chosen, or last answered.
+    /// The tick at which the peer was chosen, or last responded to a probe.
     answered: u64,
 }
 
@@ -67,7 +67,7 @@ impl Paxos {
     pub(super) fn catch_up_from(&mut self, peer: Peer) {
         let answered = match self.learner.source {
             Some(source) if source.peer == peer => source.answered,
-            // A peer that is heard may still be out of reach, and then another one takes its place.
+            // Keep the current source, unless `peer` is the leader or the source no longer responds to probes.
             Some(source)
                 if self.leader() != Some(peer) && self.now < source.answered + 2 * self.config.election_ticks() =>
             {
@@ -168,7 +168,7 @@ impl Paxos {
 
     pub(super) fn on_learn(&mut self, from: Peer, header: Header, suffix: Suffix, more: bool) {
         let last = suffix.last();
-        // Every log begins with a snapshot.
+        // Ignore entries from index 1: every log begins with a snapshot, which must be installed first.
         if (suffix.after.max(1)..last).contains(&self.log.vote.decided) && !self.is_congested() {
             self.flush();
             let unknown = self.log.unknown_part(suffix);
@@ -183,7 +183,7 @@ impl Paxos {
         let index = handle.index;
         if index > self.log.vote.decided && !self.is_congested() {
             self.flush();
-            // A log that holds the snapshot's last entry stays: it may go on with entries that were accepted.
+            // Keep a log that holds the snapshot's last entry: it may continue with entries that were accepted.
             if self.log.ballot(index) != Some(handle.ballot) {
                 self.install(handle);
             }

@@ -5,14 +5,14 @@ use super::codec::{Ballot, Configuration, Entry, Record as _, Suffix, Vote};
 use crate::Write;
 use std::collections::VecDeque;
 
-/// Size of the entries at which a message is cut.
+/// Size in bytes at which a list of entries is split into several messages.
 const PIECE_BYTES_MAX: usize = 512 << 10;
 /// Maximum size of the decided entries that are sent at once. The receiver drops what its disk cannot queue.
 const BURST_BYTES_MAX: usize = 32 << 20;
-/// Maximum number of entries that are freed at once: few enough to cause no delay.
+/// Maximum number of entries that are freed at once, so that freeing does not delay the agent.
 const FREED_AT_ONCE: u64 = 2048;
 
-/// Cuts entries into messages, of which there is at least one. A message may end only with an entry that `may_end`.
+/// Splits entries into one or more messages. A split is made only after an entry for which `may_end` is true.
 pub(super) fn pieces(entries: impl IntoIterator<Item = Entry>, may_end: impl Fn(&Entry) -> bool) -> Vec<Vec<Entry>> {
     let mut pieces = Vec::new();
     let mut piece = Vec::new();
@@ -38,14 +38,14 @@ struct LogStart {
     total_cost: u64,
 }
 
-/// See the module documentation.
+/// An acceptor's vote and entries in memory, with a record of what the log store still lacks.
 #[derive(Debug, Default)]
 pub(super) struct Log {
     pub(super) vote: Vote,
     start: LogStart,
-    /// Each with the total cost of all entries up to it.
+    /// The entries, each with the total `Entry::cost` of all entries up to it.
     entries: VecDeque<(Entry, u64)>,
-    /// The log store differs from this after this index.
+    /// The index after which the log store's entries are out of date, if any are.
     changed_after: Option<u64>,
 }
 
@@ -88,7 +88,7 @@ impl Log {
         self.at(upto.min(self.last())).map_or(self.start.total_cost, |(_, total)| *total)
     }
 
-    /// The cost of the available entries in `after + 1..=upto`.
+    /// The total `Entry::cost`, in bytes, of the available entries in `after + 1..=upto`.
     pub(super) fn bytes(&self, after: u64, upto: u64) -> usize {
         usize::try_from(self.total(upto).saturating_sub(self.total(after))).unwrap_or(usize::MAX)
     }
@@ -99,14 +99,14 @@ impl Log {
         self.between(after, self.vote.decided).take_while(fits)
     }
 
-    /// Whether all entries after this index are here, and few enough to send at once. What a proposer has adopted from
-    /// earlier ballots must travel in one message.
+    /// Whether all entries after this index are in memory, and few enough to send at once. The limit is lower if they
+    /// include entries adopted from earlier ballots, which must travel in one message.
     pub(super) fn is_near(&self, after: u64) -> bool {
         let max = if self.ballot(after) == Some(self.vote.promised) { BURST_BYTES_MAX } else { PIECE_BYTES_MAX };
         after >= self.start() && self.bytes(after, self.vote.decided) <= max
     }
 
-    /// Whether it ends with a stop sign that is not decided yet.
+    /// Whether the log ends with a stop sign that is not decided yet.
     pub(super) fn is_stopping(&self) -> bool {
         self.last() > self.vote.decided && self.entry(self.last()).and_then(Entry::stop).is_some()
     }
@@ -128,7 +128,7 @@ impl Log {
         }
     }
 
-    /// What is left of a suffix without the entries that are here already.
+    /// Removes from the start of a suffix the entries that this log already has.
     pub(super) fn unknown_part(&self, Suffix { after, mut entries }: Suffix) -> Suffix {
         let held =
             |(entry, index): &(&Entry, u64)| *index <= self.vote.decided || self.ballot(*index) == Some(entry.ballot);
@@ -153,7 +153,7 @@ impl Log {
         }
     }
 
-    /// Size of the entries that the log store was not told of yet.
+    /// Size in bytes of the entries that have not been passed to the log store yet.
     pub(super) fn changed_bytes(&self) -> usize {
         self.changed_after.map_or(0, |after| self.bytes(after, self.last()))
     }
@@ -162,7 +162,7 @@ impl Log {
         self.changed_after.is_some()
     }
 
-    /// What brings the log store's entries up to date.
+    /// Takes the write that brings the log store's entries up to date.
     pub(super) fn take_changes(&mut self) -> Option<Write> {
         let after = self.changed_after.take()?;
         let records: Vec<_> = self.between(after, self.last()).map(|(index, entry)| (index, entry.encode())).collect();

@@ -1,4 +1,4 @@
-//! Messages from peers and records from disk, at the decoders and in a running engine: see `lictor_agent::malformed`.
+//! Fuzz targets for Paxos messages from peers and records from disk: see `lictor_agent::malformed`.
 
 use super::codec::{
     Body, ElectionStatus, Entry, Header, Heartbeat, Message, Rank, Record, SnapshotHandle, Suffix, Value, Vote,
@@ -14,7 +14,7 @@ use lictor_base::malformed::{Seeds, Verdict, assert_round_trip};
 const BALLOT: u32 = 2;
 const VOTE: Vote = Vote { promised: BALLOT, accepted: BALLOT, decided: 2 };
 
-/// A message to a proposer and to an acceptor, in each phase: it must stop none of them, now or later.
+/// Feeds a message to a proposer and to an acceptor, in each phase. None of them may panic, now or later.
 pub fn envelope(bytes: &[u8]) -> Verdict {
     let envelope = Envelope::decode(bytes).map_err(|bad| bad.to_string())?;
     assert_round_trip(&envelope, Envelope::encode, Envelope::decode);
@@ -64,7 +64,7 @@ pub fn envelopes() -> Seeds {
     bodies.map(|(name, decided, body)| (name, sealed(decided, body).encode().to_vec())).into()
 }
 
-/// A record of the log, of the vote or of a snapshot, as a server finds it when it starts.
+/// Decodes a log, vote or snapshot record, and starts a server from it.
 pub fn record(bytes: &[u8]) -> Verdict {
     let record = Bytes::copy_from_slice(bytes);
     for voters in [1, 3] {

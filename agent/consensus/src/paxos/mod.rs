@@ -1,4 +1,4 @@
-//! Paxos as an [`Engine`]: Sequence Paxos by the `omnipaxos` crate, and around it what a server needs besides.
+//! Paxos as an [`Engine`]: Sequence Paxos from the `omnipaxos` crate, plus elections, leases, snapshots and membership.
 //!
 //! # Propose, vote, learn
 //!
@@ -78,10 +78,10 @@ pub struct Paxos {
     disk: Disk,
     /// The last snapshot; at index 0 on a server that waits to be added.
     snapshot: SnapshotHandle,
-    /// The configuration after the last decided stop sign, and the index up to which those were looked for.
+    /// The configuration after the last decided stop sign, and the index up to which the log was searched for those.
     configuration: Configuration,
     scanned: u64,
-    /// Absent on a server that does not vote, and on the only voter, for which the crate has no instance.
+    /// The `omnipaxos` instance. `None` on a non-voter, and on a sole voter, which that crate does not support.
     instance: Option<Instance>,
     /// Present while this server proposes with the promised ballot.
     proposer: Option<Proposer>,
@@ -95,7 +95,7 @@ pub struct Paxos {
     /// The entries up to this index may be freed.
     freeable: u64,
     trailing: Trailing,
-    /// What the next turn has gathered so far.
+    /// The effects gathered so far for the next call of `ready`.
     turn: Ready,
 }
 
@@ -163,7 +163,7 @@ impl Engine for Paxos {
         if members == self.configuration.members.sorted() {
             return Err(Refused::Unchanged);
         }
-        // The first voter owns the ballot of the stop sign.
+        // Put this server first: the first voter owns the stop sign's ballot, so this server stays the leader.
         members.voters.sort_by_key(|voter| voter.engine != self.me);
         self.propose_value(Value::Stop(Box::new(members))).map(drop)
     }
@@ -192,13 +192,13 @@ impl Engine for Paxos {
     fn peer(&mut self, peer: Peer, news: News) {
         match news {
             News::SnapshotArrived | News::SnapshotLost => self.learner.state_is_sent(peer),
-            // The receiver finds out what a broken link has lost: see `learner.rs`.
+            // The receiver detects the messages that a broken link has lost: see `learner.rs`.
             News::Unreachable | News::Reconnected => {}
             News::RecordsLost => self.follow(self.log.vote.promised + 1),
         }
     }
 
-    /// The server that is left goes on with Raft.
+    /// After a lost quorum, the surviving server continues with Raft, so this returns a Raft snapshot and vote.
     fn claim(&self, members: &Members) -> Option<Claim> {
         let last = self.log.last();
         let commands = self
@@ -240,7 +240,7 @@ impl Paxos {
         let of_proposer = self.configuration.owner(header.ballot) == Some(from);
         let to_proposer = current && self.proposer.is_some();
         match body {
-            // What is decided holds in every configuration.
+            // These messages concern decided entries, so they are valid in every configuration.
             Body::Fetch => self.on_fetch(from, header),
             Body::Learn { suffix, more } => self.on_learn(from, header, suffix, more),
             Body::State(handle) => self.on_state(from, header, handle),
@@ -300,7 +300,7 @@ impl Paxos {
         let stays = self.leader().is_some_and(|leader| ballot == next.ballot && next.owner(ballot) == Some(leader));
         self.configuration = next;
         self.log.vote.accepted = 0;
-        // The leader's lease rests on the old voters, and may still run.
+        // The leader's lease was granted by the old voters and may still be valid, so keep honouring it.
         self.grant_lease(stays.then_some(ballot));
         match self.proposer.take() {
             Some(proposer) if stays => self.prepare(proposer, None),
@@ -308,7 +308,7 @@ impl Paxos {
         }
     }
 
-    /// Logs compare as in phase 1, and one of a later configuration holds all that earlier ones decided.
+    /// The end of the log, ordered as in phase 1. A later configuration ranks higher: it has all earlier decisions.
     fn end(&self) -> LogEnd {
         let index = self.log.last();
         // Learnt entries may be of a later ballot than the accepted ones.

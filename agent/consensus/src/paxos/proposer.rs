@@ -9,14 +9,14 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// Maximum size of the undecided entries, unless there is only one: phase 1 carries them all in one message.
 const UNDECIDED_BYTES_MAX: usize = COMMAND_BYTES_MAX;
-/// Number of election timeouts for which the proposer's disk alone may keep all writes waiting.
+/// Number of election timeouts after which a proposer resigns if only its own stalled disk blocks writes.
 const STALL_TIMEOUTS_MAX: u64 = 6;
 /// Number of ticks for which a transfer of leadership waits for the leader's own disk.
 const TRANSFER_STALL_TICKS: u64 = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct Proposer {
-    /// A majority has promised its ballot, and it has proposed an entry of its own.
+    /// Whether a majority has promised this proposer's ballot, and it has proposed an entry of its own.
     leads: bool,
     followers: BTreeMap<Peer, Follower>,
     /// The number of the last heartbeat, and the tick at which the next one is due.
@@ -30,12 +30,12 @@ pub(super) struct Proposer {
 /// What the proposer knows of another member.
 #[derive(Clone, Copy, Debug, Default)]
 struct Follower {
-    /// The tick of its last answer.
+    /// The tick of the member's last response.
     last_contact: u64,
-    /// The last heartbeat that it has confirmed, and the last entry that it has accepted, in this configuration.
+    /// The last heartbeat that the member has confirmed, and the last entry it has accepted, in this configuration.
     round: u64,
     accepted: u64,
-    /// How far its log is known to reach, by votes or by learning.
+    /// The index that the member's log is known to reach, by accepting or by learning.
     matched: u64,
 }
 
@@ -61,7 +61,7 @@ impl Proposer {
         self.transfer.is_some()
     }
 
-    /// One measure of a follower's progress. For the proposer itself it is the maximum.
+    /// Applies `what` to the follower `peer`. For the proposer itself, which is not a follower, returns `u64::MAX`.
     fn reached(&self, peer: Peer, what: impl Fn(&Follower) -> u64) -> u64 {
         self.followers.get(&peer).map_or(u64::MAX, what)
     }
@@ -82,7 +82,7 @@ impl Paxos {
         self.log.ballot(self.log.vote.decided) == Some(self.log.vote.promised)
     }
 
-    /// Phase 1a, with the promised ballot.
+    /// Starts phase 1 with the promised ballot.
     pub(super) fn prepare(&mut self, proposer: Proposer, succeeds: Option<Ballot>) {
         let others = self.configuration.members.all().map(|member| member.engine).filter(|peer| *peer != self.me);
         let follower = |peer| {
@@ -98,7 +98,7 @@ impl Paxos {
         self.flush();
     }
 
-    /// Begins to lead when phase 1 is over. With an adopted stop sign, the proposer only gets that decided.
+    /// Becomes the leader once phase 1 is over, unless an adopted stop sign has to be decided first.
     fn lead(&mut self) {
         if self.is_in_phase_two()
             && !self.log.is_stopping()
@@ -111,7 +111,7 @@ impl Paxos {
         }
     }
 
-    /// Proposes a value on the leader, if it can now.
+    /// Proposes a value as the leader. `Busy` during a transfer or a change of members, or if too much is undecided.
     pub(super) fn propose_value(&mut self, value: Value) -> Result<Index, Refused> {
         let entry = Entry { ballot: self.log.vote.promised, value };
         let undecided = self.log.bytes(self.log.vote.decided, self.log.last());
@@ -124,7 +124,7 @@ impl Paxos {
         Ok(Index(self.log.last()))
     }
 
-    /// Phase 2a.
+    /// Appends an entry and proposes it to the acceptors (phase 2a).
     fn append(&mut self, entry: Entry) {
         match &mut self.instance {
             Some(instance) => instance.propose(&mut self.log, entry),
@@ -132,7 +132,7 @@ impl Paxos {
         }
     }
 
-    /// A member asks for entries. Until it has reached this configuration, that is its only sign of life.
+    /// Records a member's `Fetch` or `Probe`. Until it has reached this configuration, it sends nothing else.
     pub(super) fn record_learner_progress(&mut self, from: Peer, header: Header) {
         if header.ballot <= self.log.vote.promised
             && let Some(follower) = self.proposer.as_mut().and_then(|proposer| proposer.followers.get_mut(&from))
@@ -142,7 +142,7 @@ impl Paxos {
         }
     }
 
-    /// A follower confirms a heartbeat, or has accepted entries.
+    /// Handles a follower's `HeartbeatResponse` or `Accepted`.
     pub(super) fn on_follower_response(
         &mut self,
         from: Peer,
@@ -158,7 +158,7 @@ impl Paxos {
             follower.last_contact = self.now;
             follower.round = follower.round.max(round);
             follower.accepted = follower.accepted.max(accepted);
-            // A voter also learns of decisions that its disk has not taken.
+            // A voter's decided index may be ahead of its disk, so only its accepted index counts as stored.
             let stored = if self.configuration.members.is_voter(from) { accepted } else { header.decided };
             follower.matched = follower.matched.max(stored);
         }
@@ -186,7 +186,7 @@ impl Paxos {
         }
     }
 
-    /// Takes a request for a read index.
+    /// Queues a read-index request of `by` until a majority has confirmed the next heartbeat.
     pub(super) fn queue_read_index(&mut self, by: Peer, request_id: u64) -> Result<(), Refused> {
         let settled = self.has_decided_own();
         let proposer = self.proposer.as_mut().filter(|proposer| settled && proposer.reads.len() < READ_INDEXES_MAX);
@@ -259,8 +259,8 @@ impl Paxos {
         self.advance_transfer();
     }
 
-    /// A proposer that no majority answers gives up, so that the servers that still hear it can elect another. So does one
-    /// whose disk is full or hangs while those of a majority work.
+    /// Resigns if no majority responds, so that the servers that still hear this proposer can elect another. Also
+    /// resigns if its own disk is full or stalled while those of a majority work.
     pub(super) fn tick_proposer(&mut self) {
         let now = self.now;
         let durable = self.promise_is_durable();
@@ -268,7 +268,7 @@ impl Paxos {
         let own = self.durably_accepted();
         let Some(proposer) = &mut self.proposer else { return };
         if !durable {
-            // No follower was asked yet.
+            // No heartbeat is sent before the ballot is durable, so the followers do not count as silent yet.
             for follower in proposer.followers.values_mut() {
                 follower.last_contact = now;
             }

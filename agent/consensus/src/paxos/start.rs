@@ -51,7 +51,7 @@ impl Paxos {
         if paxos.configuration.majority(|peer| peer == paxos.me) {
             paxos.campaign(0, None);
         } else if found.vote.is_some() {
-            // The process before this one may have granted a lease.
+            // This server may have granted a lease before it restarted.
             paxos.grant_lease(None);
         }
         Ok(paxos)
@@ -62,7 +62,7 @@ fn log(found: &Recovered, snapshot: &SnapshotHandle) -> Result<Log, RecoverError
     let vote = found.vote.as_deref().map_or_else(|| Some(Vote::default()), Vote::decode).ok_or(RecoverError::Vote)?;
     let vote = Vote { promised: vote.promised.max(snapshot.ballot), decided: vote.decided.max(snapshot.index), ..vote };
 
-    // This server does not need what the snapshot covers, so everything up to the last unreadable entry is left out.
+    // Entries that the snapshot covers are kept only for peers, so drop everything up to the last unreadable one.
     let covered = found.trailing.iter().rev().zip((1..=snapshot.index).rev());
     let covered = covered.take_while(|((stored, _), index)| stored == index);
     let mut entries: Vec<Entry> = covered.map_while(|((_, record), _)| Entry::decode(record)).collect();

@@ -14,11 +14,11 @@ impl omnipaxos::storage::Entry for Entry {
     type Snapshot = NoSnapshot;
 }
 
-/// The crate owns its storage and has no accessor for it, so the log is swapped in for each call.
+/// The `omnipaxos` storage. That crate owns it and has no accessor, so the log is swapped in for each call.
 #[derive(Clone)]
 pub(super) struct LogAdapter {
     log: Arc<Mutex<Log>>,
-    /// The vote in the crate's terms. It is read once, at the start of an instance.
+    /// The promised and accepted ballots as `omnipaxos` types. They are read once, when an instance starts.
     promised: Ballot,
     accepted: Ballot,
 }
@@ -109,7 +109,7 @@ impl Storage<Entry> for LogAdapter {
         self.write(StorageOp::SetSnapshot(snapshot))
     }
 
-    /// With a promise, the crate starts by waiting for a `Prepare`, which may be one of that same ballot.
+    /// Always `Some`, so that `omnipaxos` starts by waiting for a `Prepare`, which may be of that same ballot.
     fn get_promise(&self) -> StorageResult<Option<Ballot>> {
         Ok(Some(self.promised))
     }
@@ -126,13 +126,13 @@ impl Storage<Entry> for LogAdapter {
         Ok(self.log().between(after as u64, upto as u64).map(|(_, entry)| entry.clone()).collect())
     }
 
-    /// Empty for a peer that is far behind: the message is not sent (`instance.rs`).
+    /// The entries after `after`; none for a peer that is far behind, which `instance.rs` sends `Behind` instead.
     fn get_suffix(&self, after: usize) -> StorageResult<Vec<Entry>> {
         let near = self.log().is_near(after as u64);
         if near { self.get_entries(after, usize::MAX) } else { Ok(Vec::new()) }
     }
 
-    /// The crate is never told of compactions.
+    /// Returns the last index: `omnipaxos` is never told of compactions, so it sees the whole log.
     fn get_log_len(&self) -> StorageResult<usize> {
         Ok(self.log().last() as usize)
     }

@@ -7,8 +7,8 @@ use super::log::Log;
 use crate::{Batch, Committed, Content, Envelope, Index, Peer, Ready, TURN_BYTES_MAX, UNWRITTEN_BYTES_MAX, Write};
 
 impl Paxos {
-    /// Sends what the crate has gathered. To be called before the promise or the configuration changes, which the
-    /// messages name.
+    /// Sends the pending messages of `omnipaxos`. Must be called before the promise or the configuration changes, since
+    /// each message's header carries both.
     pub(super) fn flush(&mut self) {
         let Some(instance) = &mut self.instance else { return };
         for (to, body) in instance.outgoing(&self.log) {
@@ -23,14 +23,14 @@ impl Paxos {
         self.enqueue(to, body);
     }
 
-    /// For messages that are repeated anyway, and would pile up behind a full disk.
+    /// Sends a periodic message, unless others to `to` are waiting for the disk: they would pile up on a full disk.
     pub(super) fn send_unless_held(&mut self, to: Peer, body: Body) {
         if !self.disk.holds_for(to) {
             self.send(to, body);
         }
     }
 
-    /// A vote waits for the disk, and so does the first use of a ballot, which must never be used again.
+    /// Queues a message. Votes wait for the disk, as does the first `Prepare` of a ballot, which must never be reused.
     fn enqueue(&mut self, to: Peer, body: Body) {
         let waits = match body {
             Body::Promise { .. } | Body::Accepted { .. } => true,
@@ -67,7 +67,7 @@ impl Paxos {
     pub(super) fn install(&mut self, handle: SnapshotHandle) {
         self.log = Log::new(self.log.vote, handle.index, handle.ballot, Vec::new());
         self.delivered = handle.index;
-        // A turn has one state, and this one covers any other.
+        // A turn carries at most one snapshot, and this one supersedes everything gathered so far.
         self.turn.store = vec![Write::Install(handle.snapshot())];
         self.turn.apply = vec![Committed::Snapshot(handle.snapshot())];
         self.snapshot = handle;
@@ -120,7 +120,7 @@ impl Paxos {
         }
     }
 
-    /// What is decided is on the disks of a majority, so it need not wait for this one.
+    /// Delivers decided entries to be applied. A majority has stored them, so they need not wait for the local disk.
     fn deliver_decided(&mut self) {
         for (index, entry) in self.log.decided(self.delivered, TURN_BYTES_MAX) {
             self.delivered = index;

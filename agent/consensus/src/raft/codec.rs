@@ -1,7 +1,7 @@
 //! Our own form of the engine's messages, entries and configurations, on the wire and on the disk.
 //!
-//! The `raft` crate speaks protobuf. Nothing protobuf leaves or enters this process: every type is mirrored here, checked
-//! when it comes in, and a configuration change inside an entry is taken apart and put together again locally.
+//! The `raft` crate uses protobuf, but no protobuf enters or leaves this process. Every type is mirrored here and
+//! validated on input, including the configuration change inside an entry.
 
 use crate::{MEMBERS_MAX, encode};
 use bytes::Bytes;
@@ -21,7 +21,7 @@ pub(crate) type NodeIds = BTreeMap<u64, Uuid>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed;
 
-/// Only messages between servers: local messages and forwarded proposals cannot be represented.
+/// The type of a message between servers. Local messages and forwarded proposals cannot be represented.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Kind {
     Append,
@@ -92,7 +92,7 @@ enum EntryContent {
 pub struct Change {
     transition: Transition,
     changes: Vec<(ChangeKind, u64)>,
-    /// The nodes of all members after the change.
+    /// The engine ID and node ID of each member after the change.
     names: Vec<(u64, Uuid)>,
 }
 
@@ -165,7 +165,7 @@ impl Message {
         self.entries.iter().map(size).sum()
     }
 
-    /// `None` for what must not be sent: local messages and forwarded proposals.
+    /// Converts a message of the `raft` crate. `None` for local messages and forwarded proposals, which are never sent.
     pub(crate) fn of(mut message: pb::Message) -> Option<Self> {
         let kind = KINDS.iter().find(|(_, theirs)| *theirs == message.get_msg_type())?.0;
         let snapshot = (kind == Kind::Snapshot).then(|| SnapshotHandle::of(message.get_snapshot()));
@@ -187,7 +187,7 @@ impl Message {
         })
     }
 
-    /// Checks all that can be checked without knowing the engine's state.
+    /// Converts to the `raft` crate's type, after all validation that does not need the engine's state.
     pub(crate) fn into_engine(self, from: u64, to: u64) -> Result<pb::Message, Malformed> {
         let is_valid = self.from == from
             && self.to == to
@@ -226,9 +226,9 @@ impl Message {
         Ok(message)
     }
 
-    /// Appended entries follow the message's index without a gap, and their terms never decrease; a read-index message
-    /// carries exactly one entry. An append has term 0 only before the first entry: for an index beyond its log, the
-    /// engine assumes term 0, would find the two equal, and stop the process on the commit index that follows.
+    /// Whether the entries are valid. An append's entries follow its index without a gap, with non-decreasing terms; a
+    /// read-index message has exactly one. `log_term` is 0 only at index 0: the `raft` crate assumes term 0 beyond the
+    /// end of its log, so it would see a match there, and then panic on the commit index.
     fn has_valid_entries(&self) -> bool {
         match self.kind {
             Kind::Append => {
@@ -250,7 +250,7 @@ impl Entry {
     pub(crate) fn of(mut entry: pb::Entry) -> Self {
         let content = match entry.get_entry_type() {
             pb::EntryType::EntryNormal => EntryContent::Command(entry.take_data()),
-            // The old form is never created here. It becomes an empty change.
+            // lictor never creates this legacy kind of change. It is treated as an empty change.
             pb::EntryType::EntryConfChange => EntryContent::Change(Change::default()),
             pb::EntryType::EntryConfChangeV2 => EntryContent::Change(Change::of(&entry)),
         };
@@ -283,7 +283,7 @@ impl Change {
         Self { transition: Transition::Auto, changes, names: names.iter().map(|(id, node)| (*id, *node)).collect() }
     }
 
-    /// Decodes what this process itself has encoded.
+    /// Decodes the change in an entry, whose protobuf this process has encoded itself.
     pub(crate) fn of(entry: &pb::Entry) -> Self {
         let Ok(theirs) = pb::ConfChangeV2::parse_from_bytes(entry.get_data()) else { return Self::default() };
         let kind = |change: &pb::ConfChangeSingle| match change.get_change_type() {
@@ -403,7 +403,7 @@ impl Conf {
         [&self.voters, &self.learners, &self.outgoing, &self.learners_next].into_iter().flatten().copied().collect()
     }
 
-    /// The engine stops the process on a configuration that breaks one of these (its `confchange` invariants).
+    /// Whether the configuration meets the `confchange` invariants of the `raft` crate, which panics otherwise.
     fn is_sane(&self) -> bool {
         let set = |ids: &[u64]| ids.iter().copied().collect::<BTreeSet<u64>>();
         let voters = set(&self.voters);

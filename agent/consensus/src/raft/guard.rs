@@ -7,7 +7,7 @@ use raft::StateRole;
 use raft::eraftpb as pb;
 use raft::eraftpb::MessageType;
 
-/// Maximum number of ticks that count as one for a candidate whose voters have slow disks.
+/// Maximum factor by which a candidate's election timeout is stretched, for voters with slow disks.
 const CANDIDACY_TICKS_MAX: u64 = 8;
 
 impl Raft {
@@ -17,8 +17,8 @@ impl Raft {
         let last = raft.raft_log.last_index();
         let current = message.term >= raft.term;
         match message.get_msg_type() {
-            // The engine refuses votes only while it knows a leader, which a restarted server does not, and never those
-            // that a transfer asks for. Both could elect a second leader within the first one's lease.
+            // After a restart, drop vote requests: they could elect a second leader within the first one's lease. The
+            // `raft` crate refuses them only while it knows a leader, and never during a leadership transfer.
             MessageType::MsgRequestVote => Ok(self.vote_ban_ticks == 0),
             MessageType::MsgRequestPreVote => Ok(self.vote_ban_ticks == 0 && !self.is_in_election()),
             MessageType::MsgTimeoutNow => Ok(!self.must_wait_for_disk()),
@@ -26,7 +26,7 @@ impl Raft {
             MessageType::MsgHeartbeat if current && self.has_lost_entries(message) => {
                 Err(Refused::Forgotten { last: Index(last), told: Index(message.commit) })
             }
-            // The engine would believe it without a check.
+            // The `raft` crate would accept an acknowledgement beyond the end of the log without a check.
             MessageType::MsgAppendResponse if current && !message.reject && message.index > last => {
                 Err(Refused::Malformed)
             }
@@ -36,8 +36,8 @@ impl Raft {
         }
     }
 
-    /// A heartbeat never names more than this server has acknowledged in the leader's epoch. If the lost entries had
-    /// replaced others, the engine would commit those.
+    /// Whether a heartbeat shows that acknowledged entries were lost: its commit index never exceeds what this server
+    /// has acknowledged in that term. If the lost entries had replaced others, the engine would commit those.
     fn has_lost_entries(&self, heartbeat: &pb::Message) -> bool {
         let log = &self.node.raft.raft_log;
         let is_other_entry = heartbeat.log_term != 0 && !log.match_term(heartbeat.commit, heartbeat.log_term);
@@ -56,8 +56,8 @@ impl Raft {
         }
     }
 
-    /// A snapshot of the leader is being written to disk. The engine no longer has the log below it and has not applied
-    /// it yet: in an election it would look for the entries in between, and panic.
+    /// Whether a snapshot from the leader is being written to disk. The engine has dropped the log below it but not
+    /// applied it yet, so in an election it would look for the missing entries and panic.
     pub fn is_installing_snapshot(&self) -> bool {
         self.node.raft.raft_log.unstable_snapshot().is_some()
             || self.pending_batches.iter().any(|pending| pending.installed.is_some())
@@ -88,7 +88,7 @@ impl Raft {
         self.has_unsynced_vote() || self.awaits_votes()
     }
 
-    /// Whether it is a candidate that no other server has refused.
+    /// Whether this server is a candidate that no other server has rejected.
     pub(super) fn awaits_votes(&self) -> bool {
         let raft = &self.node.raft;
         raft.state == StateRole::Candidate && raft.prs().tally_votes().1 == 0
@@ -99,7 +99,8 @@ impl Raft {
         self.pending_batches.iter().any(|pending| pending.has_unsynced_vote)
     }
 
-    /// After a tick. `waited`: this server was awaiting votes before it.
+    /// Doubles `candidacy_ticks` if an election timed out, and resets it once there is a leader. `waited`: whether this
+    /// server was awaiting votes before the tick.
     pub(super) fn adapt_candidacy(&mut self, waited: bool) {
         if waited && self.node.raft.state != StateRole::Candidate {
             self.candidacy_ticks = (self.candidacy_ticks * 2).min(CANDIDACY_TICKS_MAX);
@@ -113,7 +114,7 @@ impl Raft {
         voters.contains(self.id) && voters.ids().len() == 1
     }
 
-    /// Whether it follows a leader, or may have followed the one that last changed the members until it restarted.
+    /// Whether this server follows a leader or, until its restart, may have followed the one that last changed members.
     fn may_follow(&self) -> bool {
         let raft = &self.node.raft;
         let is_of_this_term = |(index, ..): &(u64, _, _)| raft.raft_log.term(*index) == Ok(raft.term);
@@ -121,16 +122,16 @@ impl Raft {
         raft.leader_id != 0 || (self.vote_ban_ticks > 0 && self.confs.iter().skip(1).any(is_of_this_term))
     }
 
-    /// The only voter need not wait for an election timeout, unless it may still follow a leader: that one may not have
-    /// applied its own removal yet, and still hold a lease.
+    /// Campaigns at once if this server is the only voter, unless it may still follow a leader: that leader may not
+    /// have applied its own removal yet, and still hold a lease.
     pub(super) fn campaign_if_only_voter(&mut self) {
         if self.is_only_voter() && !self.may_follow() && !self.must_wait_for_disk() {
-            // It stays a follower until committed changes of members are applied; the next tick tries again.
+            // This has no effect until committed changes of members are applied; the next tick tries again.
             let _ = self.node.campaign();
         }
     }
 
-    /// The engine forgets to leave a joint configuration when its leader stepped down in between.
+    /// Proposes to leave a joint configuration. The `raft` crate omits that if the leader stepped down meanwhile.
     pub(super) fn leave_joint(&mut self) {
         let raft = &self.node.raft;
         if raft.state == StateRole::Leader && !raft.has_pending_conf() && self.conf().is_joint() {
@@ -139,9 +140,9 @@ impl Raft {
         }
     }
 
-    /// The crate takes its election timeout from the thread's RNG. After every call it is overwritten with one from
-    /// our own RNG, which changes only with the role or the term. Comparing the two timeouts instead would make runs
-    /// depend on the thread's RNG.
+    /// Replaces the election timeout, which the `raft` crate takes from the thread's RNG, with one from our seeded RNG.
+    /// A new one is chosen when the role or the term changes. Detecting a reset by comparing the two timeouts would
+    /// make runs depend on the thread's RNG.
     pub(super) fn overwrite_timeout(&mut self) {
         let now = (self.node.raft.state, self.node.raft.term);
         if self.timeout_chosen_for != now {

@@ -31,19 +31,19 @@ pub struct Raft {
     pub node: RawNode<MemoryStorage>,
     rng: Rng,
     config: Config,
-    /// The election timeout in force, and the role and the term for which it was chosen.
+    /// The current election timeout in ticks, and the role and the term for which it was chosen.
     timeout: usize,
     timeout_chosen_for: (StateRole, u64),
     /// Ticks for which vote requests are dropped after a restart, since a leader's lease may rest on this server.
     vote_ban_ticks: u64,
     names: NodeIds,
-    /// Configurations by the index from which they hold, the one at the last snapshot first.
+    /// The configurations since the last snapshot, oldest first, each with the index at which it took effect.
     confs: VecDeque<(u64, Conf, NodeIds)>,
     /// Committed, but not yet returned to the host.
     undelivered: VecDeque<Delivery>,
     /// The last index that was returned to the host to apply.
     delivered: u64,
-    /// Batches given out and not reported as stored.
+    /// Batches that were passed to the host, and not yet reported as stored.
     pending_batches: VecDeque<PendingBatch>,
     /// The number of the last batch.
     batch: u64,
@@ -65,7 +65,7 @@ pub struct Raft {
     candidacy_ticks: u64,
     /// The index and the tick of the last probe of each peer.
     probes: BTreeMap<u64, (u64, u64)>,
-    /// The term, the index and the tick of the last acceptance of an append.
+    /// The term, the index and the tick of the last successful append response that this server sent.
     acceptance: Option<(u64, u64, u64)>,
     /// The highest commit index that a leader has reported.
     leader_commit: u64,
@@ -154,7 +154,7 @@ impl Engine for Raft {
 
     fn read_index(&mut self, request_id: u64) -> Result<(), Refused> {
         let raft = &self.node.raft;
-        // The engine would silently drop all these.
+        // Report the cases in which the `raft` crate would silently drop the request.
         if raft.leader_id == 0 {
             return Err(Refused::NotLeader(None));
         }
@@ -166,7 +166,7 @@ impl Engine for Raft {
         context.extend(request_id.to_le_bytes());
         let pending = raft.pending_read_count();
         self.node.read_index(context);
-        // A single voter confirms it alone, and sends its learners nothing.
+        // Heartbeats were sent only if the request is pending: a sole voter confirms it without any message.
         if self.node.raft.pending_read_count() > pending {
             self.read_round = Some(self.ticks);
         }
@@ -289,7 +289,7 @@ impl Engine for Raft {
 }
 
 impl Raft {
-    /// A voter forgets its leader when it campaigns. A server without a vote never campaigns, and would name a dead leader for ever.
+    /// Makes a non-voter forget a silent leader. Only a campaign would do that otherwise, and it never campaigns.
     fn forget_silent_leader(&mut self) {
         let raft = &mut self.node.raft;
         if raft.pass_election_timeout() && !raft.promotable() {

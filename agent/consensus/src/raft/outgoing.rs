@@ -35,10 +35,10 @@ impl Raft {
                 continue;
             }
             if message.get_msg_type() == MessageType::MsgHeartbeat {
-                // The engine limits `commit` to what the peer has acknowledged; the leader's own commit index goes into
-                // `index`, for `Status::told`.
+                // The engine limits `commit` to what the peer has acknowledged, so send the leader's own commit index
+                // in `index`. The peer reports it as `Status::told`.
                 message.index = self.node.raft.raft_log.committed;
-                // For `has_lost_entries`. The term of a compacted entry is 0.
+                // The peer's `has_lost_entries` needs the term at `commit`. It is 0 for a compacted entry.
                 message.log_term = self.node.raft.raft_log.term(message.commit).unwrap_or(0);
             }
             let to = EngineId(message.to);
@@ -51,7 +51,7 @@ impl Raft {
         envelopes
     }
 
-    /// Each renewal of the lease is a round of heartbeats, but does not reset the engine's timer for them.
+    /// Ticks the engine, but drops its periodic heartbeats if a read-index request has just sent some.
     pub(super) fn tick_without_repeated_heartbeats(&mut self) {
         let earlier = self.node.raft.msgs.len();
         self.node.tick();
@@ -61,7 +61,7 @@ impl Raft {
         }
     }
 
-    /// See the module documentation.
+    /// Whether a message may be sent before earlier writes are synced. The module documentation gives the reasons.
     pub(super) fn may_precede_disk(&self, message: &pb::Message) -> bool {
         match message.get_msg_type() {
             MessageType::MsgReadIndex | MessageType::MsgRequestPreVote | MessageType::MsgRequestPreVoteResponse => true,
@@ -71,8 +71,8 @@ impl Raft {
         }
     }
 
-    /// The engine also accepts each append that only carries a new commit index, which tells the leader nothing. If the
-    /// first acceptance was lost, the leader asks again after a heartbeat, and so in a later tick.
+    /// Whether `message` repeats a successful append response of this tick, as after an append with only a new commit
+    /// index. If the first response was lost, the leader asks again after a heartbeat, and so in a later tick.
     fn repeats_acceptance(&mut self, message: &pb::Message) -> bool {
         let acceptance = (message.term, message.index, self.ticks);
         message.get_msg_type() == MessageType::MsgAppendResponse
@@ -80,8 +80,8 @@ impl Raft {
             && self.acceptance.replace(acceptance) == Some(acceptance)
     }
 
-    /// While the engine does not know where a peer's log ends, it sends the same entries after each heartbeat response,
-    /// up to 1 MiB ten times a second: more than a slow link can carry.
+    /// Whether `message` repeats a recent probe. While the engine does not know where a peer's log ends, it resends up
+    /// to 1 MiB of entries after each heartbeat response, ten times a second: too much for a slow link.
     fn repeats_probe(&mut self, message: &pb::Message) -> bool {
         if message.get_msg_type() != MessageType::MsgAppend || message.entries.is_empty() {
             return false;
@@ -100,7 +100,7 @@ impl Raft {
     }
 }
 
-/// The engine merges appends to one peer regardless of their size (`batch_append`).
+/// Splits an append that exceeds `APPEND_BYTES_MAX`: with `batch_append`, the engine merges appends of any size.
 fn split_append(mut message: pb::Message) -> Vec<pb::Message> {
     if message.entries.iter().map(cost).sum::<usize>() <= APPEND_BYTES_MAX {
         return vec![message];

@@ -118,8 +118,8 @@ fn entries(log: &[(u64, Bytes)], base: (u64, u64)) -> Result<VecDeque<pb::Entry>
     if base.0 == 0 && !entries.is_empty() { Err(RecoverError::Contradiction) } else { Ok(entries) }
 }
 
-/// The entries up to the snapshot, which peers may still lack. This server does not need them, so everything up to the
-/// last invalid one is left out.
+/// Decodes the entries up to the snapshot. They are kept only for peers that lag, so everything up to the last invalid
+/// one is left out.
 fn covered(records: &[(u64, Bytes)], base: (u64, u64)) -> VecDeque<pb::Entry> {
     let mut entries = VecDeque::new();
     let (mut index, mut term) = base;
@@ -135,7 +135,7 @@ fn covered(records: &[(u64, Bytes)], base: (u64, u64)) -> VecDeque<pb::Entry> {
     entries
 }
 
-/// The commit index must lie between the snapshot and the end of the log, or the engine stops the process.
+/// Builds the hard state. Fails on a commit index beyond the end of the log, on which the `raft` crate would panic.
 fn hard_state(vote: Option<Vote>, base: (u64, u64), length: u64) -> Result<pb::HardState, RecoverError> {
     let mut hard = pb::HardState { term: base.1, commit: base.0, ..pb::HardState::default() };
     if let Some(vote) = vote {

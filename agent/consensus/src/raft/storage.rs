@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 /// Memory that an entry is assumed to take beside its data, in bytes.
 const ENTRY_COST: usize = 64;
 
-/// Maximum number of forgotten entries that are freed at once: few enough to cause no delay.
+/// Maximum number of compacted entries that are freed at once, so that freeing does not delay the agent.
 const FREED_AT_ONCE: usize = 2048;
 
 /// The `raft` crate's [`Storage`]: see the module documentation.
@@ -44,7 +44,7 @@ impl MemoryStorage {
     ) -> Self {
         let base = snapshot.as_ref().map_or((0, 0), |snapshot| (snapshot.index, snapshot.term));
         let covered = entries.front().is_some_and(|first| first.index <= base.0);
-        // Only the term of the first one is needed: no peer can be probed before it.
+        // The first entry only supplies the start index and term: the term before it is unknown, so it cannot be sent.
         let start = if covered { entries.pop_front().map(|first| (first.index, first.term)) } else { None };
         let start = start.unwrap_or(base);
         let mut memory = Self {
@@ -95,7 +95,7 @@ impl MemoryStorage {
         self.entries.extend(entries.iter().cloned());
     }
 
-    /// Frees some of what was forgotten.
+    /// Frees up to `FREED_AT_ONCE` of the compacted entries.
     pub(crate) fn free_forgotten(&mut self) {
         let count = self.forgotten.min(FREED_AT_ONCE);
         self.entries.drain(..count);
@@ -111,7 +111,7 @@ impl MemoryStorage {
         self.snapshot = Some(snapshot);
     }
 
-    /// Takes a snapshot that lies inside the log.
+    /// Compacts the log to `snapshot`, whose index must lie inside the log.
     pub(crate) fn compact(&mut self, snapshot: SnapshotHandle) {
         self.needs_new_snapshot.set(false);
         self.snapshot = Some(snapshot);
@@ -183,8 +183,8 @@ impl Storage for MemoryStorage {
         Ok(self.last())
     }
 
-    /// A new member silently refuses a snapshot that is older than its membership, and the engine would send it again
-    /// forever.
+    /// Returns the snapshot for the peer `to`, or requests a new one if it is too old. A new member silently refuses a
+    /// snapshot from before it joined, and the engine would resend that forever.
     fn snapshot(&self, at_least: u64, to: u64) -> Result<pb::Snapshot> {
         let unavailable = Err(Error::Store(StorageError::SnapshotTemporarilyUnavailable));
         let Some(snapshot) = &self.snapshot else { return unavailable };

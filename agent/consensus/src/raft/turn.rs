@@ -30,7 +30,7 @@ impl Raft {
         self.discard_old_records(&mut turn);
 
         if self.pending_batches.len() >= PENDING_BATCHES_MAX && turn.store.is_empty() && !turn.sync {
-            // Heartbeats would pile up behind a full disk. What waits for it is dropped, as a network would.
+            // Do not queue the batch, or heartbeats would pile up behind a full disk. Its waiting messages are dropped.
             return Some(turn);
         }
 
@@ -43,7 +43,7 @@ impl Raft {
         Some(turn)
     }
 
-    /// Between `ready` and `advance_append_async` the engine must not be called.
+    /// Moves the `raft` crate's `Ready` into `turn`. The engine must not be called before `advance_append_async`.
     fn take_ready(&mut self, turn: &mut Ready, pending: &mut PendingBatch) {
         let mut ready = self.node.ready();
         let messages = ready.take_messages();
@@ -89,7 +89,7 @@ impl Raft {
         turn.store.push(Write::Vote { record: vote.encode(), guard });
     }
 
-    /// The engine replaced its log with a snapshot. The commit index that it writes in the same batch is never below
+    /// Installs a snapshot with which the engine has replaced its log. The same batch has a commit index that covers
     /// it.
     fn install(&mut self, snapshot: &pb::Snapshot, turn: &mut Ready) -> Snapshot {
         let handle = SnapshotHandle::of(snapshot);
@@ -115,7 +115,7 @@ impl Raft {
         (u64::from_le_bytes(*id) == self.id).then_some(u64::from_le_bytes(request_id.try_into().ok()?))
     }
 
-    /// A change of members waits until its commit index is on disk; everything else is delivered at once.
+    /// Whether the next committed entry can be handled. A change of members waits for the sync of its commit index.
     fn can_deliver(&self) -> bool {
         match self.undelivered.front() {
             Some(Delivery::Entry(entry)) if is_change(entry) => {
@@ -126,7 +126,7 @@ impl Raft {
         }
     }
 
-    /// A queued, synced batch will make the commit index `index` durable.
+    /// Whether a queued, synced batch will make the commit index `index` durable.
     fn will_be_durable(&self, index: u64) -> bool {
         self.pending_batches.iter().any(|pending| pending.sync && pending.vote.commit >= index)
     }
@@ -152,8 +152,8 @@ impl Raft {
         }
     }
 
-    /// The commit index is written lazily, so a server could restart at a point before a change that it had applied,
-    /// and vote with the old members. Hence the commit index of a change is on disk before the change takes effect.
+    /// Syncs the commit index of a change of members before the change takes effect. It is normally written lazily, so
+    /// a server could otherwise restart from before a change that it had applied, and vote with the old members.
     fn make_commit_durable(&mut self, index: u64, turn: &mut Ready) {
         if self.will_be_durable(index) {
             return;
@@ -188,7 +188,7 @@ impl Raft {
         let ids = conf.ids();
         self.names.retain(|id, _| ids.contains(id));
         self.confs.push_back((entry.index, conf, self.names.clone()));
-        // A leader that is no longer a voter would stop the process when its own batch is reported as stored.
+        // Step down if no longer a voter: the `raft` crate would panic when this leader's batch is reported as stored.
         let raft = &mut self.node.raft;
         if raft.state == StateRole::Leader && !raft.prs().conf().voters().contains(self.id) {
             let term = raft.term;
@@ -214,7 +214,7 @@ impl Raft {
         self.node.mut_store().compact(handle);
     }
 
-    /// The log store need not keep entries that are no longer in memory: they cannot be sent to any peer.
+    /// Lets the log store delete the entries that are no longer in memory, since they cannot be sent to any peer.
     fn discard_old_records(&mut self, turn: &mut Ready) {
         let start = self.node.raft.store().start();
         if start > self.discarded_before {
@@ -236,12 +236,12 @@ impl Raft {
         Some(SnapshotHandle { index, term: log.term(index).ok()?, conf: conf.clone(), names })
     }
 
-    /// Everything after what was delivered, and a snapshot at the end of the log with only these members.
+    /// Builds the `Claim`: the commands after the applied index, and a snapshot at the log's end with only `members`.
     pub(super) fn build_claim(&self, members: &Members) -> Option<Claim> {
         let log = &self.node.raft.raft_log;
         let applied = log.applied();
         let last = log.last_index();
-        // The host does not have a snapshot yet that is being written to disk, nor what is committed but not delivered.
+        // The host's state must match the applied index: no snapshot being installed, no delivered entry unapplied.
         if self.is_installing_snapshot() || self.delivered != applied {
             return None;
         }

@@ -62,9 +62,9 @@ impl LogStore {
         Ok(())
     }
 
-    /// Nothing is copied: the records in the database stay the beginning of the log until a compaction sweeps them.
+    /// Tries to start format 2. Existing records stay in the database until a compaction sweeps them.
     fn migrate(&mut self) -> io::Result<bool> {
-        // Left by an interrupted migration, or by a store that was moved away.
+        // Clear away segments that were left by an interrupted migration, or by a store that was moved away.
         let leftovers = self.options.directory.list();
         let cleared =
             leftovers.and_then(|numbers| numbers.into_iter().try_for_each(|number| self.remove_or_orphan(number)));
@@ -79,7 +79,7 @@ impl LogStore {
     fn roll(&mut self, last: u64) -> io::Result<bool> {
         let Some(file) = self.create(last + 1)? else { return Ok(false) };
         let Some(segments) = &mut self.segments else { return Ok(false) };
-        // A segment gets no frame before the manifest names it.
+        // Flush into the old segment: the new one must get no frame before the manifest names it.
         segments.flush()?;
         segments.continue_in(file);
         Ok(true)
@@ -98,13 +98,13 @@ impl LogStore {
         Ok(())
     }
 
-    /// `None`: not now, for lack of space or descriptors.
+    /// Creates a segment. `None` if there is no disk space or no free file descriptor.
     fn create(&self, number: u64) -> io::Result<Option<Box<dyn StorageBackend>>> {
         self.failures().record_unless_exhausted("create", self.options.directory.create(number))
     }
 }
 
-/// The rows of a checkpoint.
+/// Writes the rows of a checkpoint: the format, the manifest, the reserved length and the vote.
 pub(super) fn record(segments: &Segments, meta: &mut MetaTable<'_>, log: &mut LogTable<'_>) -> Result<(), redb::Error> {
     put(meta, row::FORMAT, &[SEGMENTED_FORMAT])?;
     let manifest = segments.extents.manifest();
@@ -113,21 +113,21 @@ pub(super) fn record(segments: &Segments, meta: &mut MetaTable<'_>, log: &mut Lo
     if let Some(vote) = &segments.vote {
         put(meta, row::VOTE, vote)?;
     }
-    // They would be valid again once the segment that replaced them is removed.
+    // Delete the database's records that a segment has replaced, or they would reappear when that segment is removed.
     log.retain_in(segments.extents.replaced_from.., |_, _| false)?;
     Ok(())
 }
 
 impl Drop for LogStore {
-    /// After a last checkpoint, no damage can be taken for a torn write.
+    /// Writes a final checkpoint, so that later damage cannot be mistaken for a torn write.
     fn drop(&mut self) {
         let changed = self.segments.as_ref().is_some_and(|segments| segments.changed || segments.reserved > 0);
         if changed && !self.has_failed && !std::thread::panicking() {
-            // The manifest is exact now, and an earlier release would shorten the file.
+            // Drop the reserved length: the manifest is exact now, and an earlier release would shorten the file.
             if let Some(segments) = &mut self.segments {
                 segments.reserved = 0;
             }
-            // If it fails, the store is as after a kill.
+            // If the checkpoint fails, the store is left as after a kill.
             let _ = self.checkpoint(&[], &States::new());
         }
     }

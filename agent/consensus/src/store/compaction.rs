@@ -15,9 +15,9 @@ const STEP_BYTES: usize = 128 << 10;
 /// Maximum number of rows that one step sweeps, however small they are.
 const STEP_ROWS: usize = 1024;
 
-/// The work that is left.
+/// The compaction work that is still to be done.
 pub(super) struct Compaction {
-    /// There may be obsolete rows.
+    /// Whether there may be obsolete rows to remove.
     sweep: bool,
     /// No peer needs the log records before this index.
     needed_from: u64,
@@ -52,19 +52,19 @@ impl Compaction {
         self.sweep |= self.in_progress.is_none();
     }
 
-    /// A batch was written.
+    /// Counts the bytes of appended records, which set the size of the next step.
     pub(super) fn record_write(&mut self, bytes: usize) {
         self.written_bytes = self.written_bytes.saturating_add(bytes);
     }
 
-    /// A newer state was installed.
+    /// Abandons the pending compactions, because a newer snapshot was installed.
     pub(super) fn reset(&mut self) {
         *self = Self::default();
     }
 }
 
 impl LogStore {
-    /// One step, in a transaction of its own. `false`: nothing is left to do.
+    /// Does one step of compaction, in a transaction of its own. Returns `false` if nothing was left to do.
     pub(super) fn step(&mut self) -> Result<bool, redb::Error> {
         let bytes = STEP_BYTES.max(std::mem::take(&mut self.compaction.written_bytes));
         if self.compaction.sweep {
@@ -84,7 +84,7 @@ impl LogStore {
         Ok(true)
     }
 
-    /// Writes some rows; `false`: they were the last, and the new snapshot is valid.
+    /// Writes about `budget` bytes of the snapshot. Returns `false` once the snapshot is complete and valid.
     fn write_rows(&self, in_progress: &mut PartialSnapshot, budget: usize) -> Result<bool, redb::Error> {
         let mut transaction = self.database().begin_write()?;
         transaction.set_durability(redb::Durability::Immediate)?;

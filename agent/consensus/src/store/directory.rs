@@ -6,7 +6,7 @@ use std::io;
 /// Size in bytes from which a segment is followed by the next one.
 pub const SEGMENT_BYTES: u64 = 4 << 20;
 
-/// Files by number. Only one store uses a directory at a time.
+/// The storage for a store's numbered segment files and its watermark. Only one store uses a directory at a time.
 pub trait Directory: Send {
     /// The numbers of all segments, in any order.
     fn list(&self) -> io::Result<Vec<u64>>;
@@ -21,18 +21,18 @@ pub trait Directory: Send {
     /// The system's error. The segment may exist.
     fn create(&self, number: u64) -> io::Result<Box<dyn StorageBackend>>;
 
-    /// A power failure may undo the removal.
+    /// Removes a segment. A power failure may undo the removal.
     fn remove(&self, number: u64) -> io::Result<()>;
 
     fn read_watermark(&self) -> io::Result<Vec<u8>>;
 
-    /// Overwrites a small file beside the segments, without a sync.
+    /// Overwrites the watermark, a small file beside the segments, without a sync.
     fn write_watermark(&self, content: &[u8]) -> io::Result<()>;
 
-    /// Makes that file's content durable.
+    /// Syncs the watermark file.
     fn sync_watermark(&self) -> io::Result<()>;
 
-    /// Changes whenever unsynced writes may have been lost. Empty if that cannot be known.
+    /// An ID of the machine's current boot: it changes whenever unsynced writes may have been lost. Empty if unknown.
     fn boot_id(&self) -> &str;
 
     /// Takes a segment out of the list, and keeps its content for the operator.

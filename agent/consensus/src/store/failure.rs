@@ -17,7 +17,7 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// The disk is full; nothing else is wrong with it.
+    /// Whether the call failed only because the disk is full.
     pub fn is_full(&self) -> bool {
         matches!(self.call, "write" | "grow") && is_full(&self.kind.into())
     }
@@ -49,7 +49,7 @@ impl FailureRecorder {
         result
     }
 
-    /// For work that can wait: a lack of space or of file descriptors is `None`, and no failure.
+    /// As `record`, for work that can wait: a lack of space or of file descriptors gives `None`, and is not recorded.
     pub(super) fn record_unless_exhausted<T>(
         &self,
         call: &'static str,

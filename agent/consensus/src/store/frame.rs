@@ -30,7 +30,7 @@ impl Origin {
         crc32c::crc32c_append(crc32c::crc32c(place.as_flattened()), bytes).to_le_bytes()
     }
 
-    /// The header and the payload; `None` if the payload has 4 GiB or more.
+    /// Returns the payload with a frame header in front; `None` if the payload has 4 GiB or more.
     pub(super) fn add_header(self, offset: u64, payload: &[u8]) -> Option<Vec<u8>> {
         let length = u32::try_from(payload.len()).ok()?.to_le_bytes();
         Some(
@@ -53,14 +53,14 @@ impl Origin {
         (header[9..] == self.checksum(offset as u64, payload)).then_some(payload)
     }
 
-    /// Whether the invalid frame at this offset has a sector that is still as it was before the write. `reserved`: the length
-    /// that the file had then.
+    /// Whether the invalid frame at this offset has a sector that was never written, as a power loss would leave it.
+    /// `reserved`: the length of the file before the write, in bytes.
     pub(super) fn lacks_sector(self, segment: &[u8], offset: usize, reserved: u64) -> bool {
         let is_blank = |bytes: &[u8]| bytes.iter().all(|byte| *byte == 0);
         let known_end = self.end_of(segment, offset);
         let end = known_end.unwrap_or(offset + HEADER_BYTES);
         let Some(rest) = segment.get(end..) else {
-            // The last frame of a segment makes its file grow, by whole sectors. Any other length is a cut.
+            // A segment's last frame may grow the file, by whole sectors. Any other length means truncation.
             return (1..=segment.len() as u64).contains(&reserved) && segment.len().is_multiple_of(SECTOR_BYTES);
         };
         // Anything after the frame was written later, so the frame had been synced.
@@ -73,7 +73,7 @@ impl Origin {
     }
 }
 
-/// Replaces the log from an index on.
+/// Records that replace the log from the index `from` on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Suffix {
     pub(super) from: u64,
@@ -86,14 +86,14 @@ impl Suffix {
         self.from.saturating_add(self.records.len() as u64)
     }
 
-    /// `log` is sorted by index.
+    /// Replaces the end of `log`, which must be sorted by index, with this suffix.
     pub(super) fn apply(self, log: &mut Vec<(u64, Bytes)>) {
         log.truncate(log.partition_point(|(index, _)| *index < self.from));
         log.extend((self.from..self.end()).zip(self.records));
     }
 }
 
-/// What one sync makes durable.
+/// The log changes and the vote that one sync makes durable.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Frame {
     /// The rest of the batch is in the database: the frame applies only if a checkpoint includes it.
@@ -128,7 +128,7 @@ pub(super) enum Damage {
 pub(super) struct Content {
     /// Each frame with its offset.
     pub(super) frames: Vec<(usize, Frame)>,
-    /// What follows is zeros or a torn write.
+    /// Length of the valid frames in bytes. What follows is zeros or a torn write.
     pub(super) length: usize,
     /// Size of the whole provisional frame that follows without its checkpoint; 0 if there is none.
     pub(super) provisional_bytes: usize,

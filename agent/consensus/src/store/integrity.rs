@@ -5,7 +5,7 @@ use crate::Write;
 use redb::ReadableTable as _;
 use serde::{Deserialize, Serialize};
 
-/// What is known against a log, the least serious first. The numbers are stored.
+/// The known or suspected damage to a log, least serious first. The discriminants are stored on disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Integrity {
     /// As far as this server knows, it holds all that it has acknowledged.
@@ -25,7 +25,7 @@ impl Integrity {
         matches!(self, Self::Torn | Self::Shortened)
     }
 
-    /// The row also names the cluster, so that a recovery by an earlier release voids it.
+    /// Stores this value with the cluster ID, so that it is void after an earlier release recovers into a new cluster.
     pub(super) fn record(self, meta: &mut MetaTable<'_>) -> Result<(), redb::Error> {
         let mut payload = vec![self as u8];
         if let Some(cluster) = meta.get(row::CLUSTER)? {
@@ -36,7 +36,7 @@ impl Integrity {
 }
 
 impl LogStore {
-    /// As of the time when the store was opened.
+    /// The integrity of the log at the time when the store was opened.
     pub const fn integrity(&self) -> Integrity {
         self.integrity
     }

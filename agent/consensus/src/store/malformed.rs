@@ -1,5 +1,5 @@
-//! Rows and frames of a log store with valid checksums and any content: see `lictor_agent::malformed`. Damage below the rows, in the
-//! pages, is tested in `tests.rs`.
+//! Fuzz targets for a log store's rows and frames, with valid checksums and any content: see `lictor_agent::malformed`.
+//! Damage to the database's pages is tested in `tests.rs`.
 
 use super::frame::{self, Frame, Origin, Suffix};
 use super::record;
@@ -16,8 +16,8 @@ use uuid::Uuid;
 const ORIGIN: Origin = Origin { engine: EngineId(1), segment: 1 };
 const NAMES: [&str; 7] = [row::FORMAT, row::ENGINE, row::NODE, row::CLUSTER, row::PROMISE, row::VOTE, row::SNAPSHOT];
 
-/// The first byte says which row, the second whether it has a checksum; the rest is its content. Either the store is
-/// refused, or an engine starts from it or refuses to.
+/// Opens a store with one arbitrary row, and starts an engine from it; either may fail, but not panic. The first byte
+/// selects the row, the second whether it gets a checksum, and the rest is its content.
 pub fn log_row(bytes: &[u8]) -> Verdict {
     let (place, sealed, content) = match bytes {
         [place, sealed, content @ ..] => (usize::from(*place), *sealed == 0, content),
@@ -47,7 +47,7 @@ fn put(store: &LogStore, place: usize, sealed: bool, content: &[u8]) -> Result<(
     Ok(())
 }
 
-/// The first byte says whether the rest is a segment, the payload of a valid frame, or a list of segments.
+/// Decodes the input as a segment, the payload of a valid frame, or a manifest, as its first byte selects.
 pub fn log_segment(bytes: &[u8]) -> Verdict {
     let segment = match bytes {
         [0, segment @ ..] => segment.to_vec(),

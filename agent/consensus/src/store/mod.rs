@@ -213,12 +213,12 @@ pub trait Storage: Send {
     fn go_on(&mut self) -> Result<bool, WriteError>;
 }
 
-/// Keeps nothing: the storage of `-dev`.
+/// A `Storage` that discards all writes, for `-dev`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Volatile;
 
 impl Volatile {
-    /// What a store that keeps nothing always starts from. `fresh` must be random.
+    /// The empty state from which this storage always starts. The engine ID `fresh` must be random.
     pub fn recovered(fresh: EngineId) -> Recovered {
         Recovered { engine: fresh, was_new: true, ..Recovered::default() }
     }
@@ -324,7 +324,7 @@ impl LogStore {
         Ok(())
     }
 
-    /// Prefers the recorded failure, which names the call that failed: after it, redb only returns `PreviousIo`.
+    /// Converts a redb error. Prefers the recorded failure, which names the call: later redb only returns `PreviousIo`.
     fn write_error(&self, error: redb::Error) -> WriteError {
         match self.failures().first() {
             Some(failure) if failure.is_full() => WriteError::Full(failure.cause()),
@@ -358,7 +358,7 @@ fn append(log: &mut LogTable<'_>, records: &[(u64, Bytes)]) -> Result<(), redb::
     Ok(())
 }
 
-/// A state that came from the leader replaces everything at once.
+/// Writes a snapshot and its whole state in one transaction, in place of the current one.
 fn install(
     meta: &mut MetaTable<'_>,
     chunks: &mut ChunkTable<'_>,
@@ -376,7 +376,7 @@ fn install(
     put(meta, row::SNAPSHOT, &record::encode_snapshot(snapshot, count))
 }
 
-/// The checksum also covers the index, so that no row of another snapshot fits.
+/// Stores one row of a state. Its checksum also covers the index, so that no row of another snapshot is valid here.
 fn put_chunk(chunks: &mut ChunkTable<'_>, index: u64, number: u64, row: &[u8]) -> Result<(), redb::Error> {
     chunks.insert((index, number), record::with_checksum(&record::chunk_place(index, number), row).as_slice())?;
     Ok(())

@@ -110,8 +110,8 @@ pub fn open_log(
     Ok((store, recovered))
 }
 
-/// As [`open_log`], for the start of a server. If the disk is too full for that, an existing store is only read, and
-/// its first write fails with [`WriteError::Full`](super::WriteError::Full). `files` is called for each attempt.
+/// As [`open_log`], for the start of a server. If the disk is full, an existing store is opened read-only, and its
+/// first write fails with [`WriteError::Full`](super::WriteError::Full). `files` is called for each attempt.
 ///
 /// # Errors
 /// As [`open_log`].
@@ -158,8 +158,8 @@ pub fn open_database(
 ) -> Result<(Database, FailureRecorder), OpenError> {
     let failures = FailureRecorder::default();
     let recording = RecordingBackend::new(backend, failures.clone());
-    // As redb documents, it may panic on a damaged file where an integrity check would have refused it, and the check
-    // itself reads the damaged pages. Nothing but the message survives the unwinding.
+    // redb may panic on a damaged file, as it documents, even in its integrity check. Nothing that the closure touched
+    // is used after a panic.
     let opened = catch_unwind(AssertUnwindSafe(|| {
         Builder::new().set_cache_size(cache_bytes).set_check_integrity_on_open(true).create_with_backend(recording)
     }));
@@ -212,7 +212,7 @@ impl LogStore {
         self.discarded
     }
 
-    /// Whether it takes no writes. After [`open_or_read_log`], the end of its log may then not be durable.
+    /// Whether the store refuses writes. After [`open_or_read_log`], the end of its log may then not be durable.
     pub const fn is_read_only(&self) -> bool {
         self.has_failed
     }
@@ -316,7 +316,7 @@ impl LogStore {
         let mut records = self.records(base)?;
         let replayed = if *format == [SEGMENTED_FORMAT] { Some(self.replay(&mut records)?) } else { None };
         let log = records.split_off(records.partition_point(|(index, _)| *index <= base));
-        // They must follow the snapshot without a gap.
+        // The log records must follow the snapshot without a gap.
         if let Some(count) = log.iter().zip(1..).position(|((index, _), distance)| index - base != distance) {
             return Err(damaged(&self.path, format!("log record {} is missing", base + 1 + count as u64)));
         }

@@ -19,7 +19,7 @@ struct Segment {
     content: Content,
 }
 
-/// Segments that were verified, and not changed yet.
+/// The result of verifying and replaying the segments, before any file is repaired.
 pub(super) struct Replayed {
     extents: Extents,
     file: Box<dyn StorageBackend>,
@@ -29,7 +29,7 @@ pub(super) struct Replayed {
     discarded: usize,
     /// Whether the discarded write is a whole provisional frame, or a frame with a sector that was never written.
     is_interrupted: bool,
-    /// Length of the last segment's file, and what the last checkpoint says that it has at least.
+    /// Length in bytes of the last segment's file, and the minimum length that the last checkpoint recorded for it.
     file_length: u64,
     reserved: u64,
     /// The last vote after the checkpoint.
@@ -72,15 +72,15 @@ impl LogStore {
         Ok(Replayed { extents, file, tail, discarded, is_interrupted, file_length, reserved, vote, leftovers })
     }
 
-    /// What the end of the last segment says about the log, by the table in `mod.rs`.
-    /// `has_peers`: other servers can replace what is missing.
+    /// Judges the log's integrity from the end of the last segment, by the table in `mod.rs`. `has_peers`: whether
+    /// other servers can replace what is missing.
     pub(super) fn check_tail(&self, replayed: &Replayed, has_peers: bool) -> Result<Integrity, OpenError> {
         let &Replayed { discarded, is_interrupted, file_length, reserved, .. } = replayed;
         let number = replayed.extents.last();
         let valid = replayed.extents.active.length;
-        // No frame follows zeros, so a cut behind them has removed none.
+        // No frame follows zeros, so a truncation after them has lost no frame.
         let ends_in_zeros = discarded == 0 && file_length >= valid + HEADER_BYTES as u64;
-        // One invalid frame is treated as torn, as it would after a power failure, when the watermark lags.
+        // A watermark that covers only the invalid frame means a torn write, as a lagging watermark would.
         let is_ahead =
             |mark: &Watermark| (mark.segment, if discarded > 0 { mark.start } else { mark.end }) > (number, valid);
         let rules_out_loss = |(mark, coverage): (Watermark, Coverage)| match coverage {
@@ -104,7 +104,7 @@ impl LogStore {
         if has_peers { Ok(Integrity::Shortened) } else { Err(self.segment_damaged(number, what)) }
     }
 
-    /// A database of format 1 with frames of its own beside it is a copy from before the migration.
+    /// Fails if this format 1 database has its own frames beside it: it is then a copy from before the migration.
     pub(super) fn refuse_later_segments(&self) -> Result<(), OpenError> {
         if !self.options.migrate {
             return Ok(());
@@ -119,7 +119,7 @@ impl LogStore {
         Ok(())
     }
 
-    /// Makes room for a segment with this number. A file with unknown content is never removed.
+    /// Frees this segment number: removes the file if it holds only zeros, and otherwise renames it to `*.orphaned`.
     pub(super) fn remove_or_orphan(&self, number: u64) -> io::Result<()> {
         let directory = &self.options.directory;
         let is_blank = read(&*directory.open(number)?)?.iter().all(|byte| *byte == 0);
@@ -155,7 +155,7 @@ impl LogStore {
         self.segments = Some(segments);
         self.discarded = discarded;
 
-        // The last frame may not have been acknowledged yet, and can be from now on.
+        // Cover the last frame with the watermark: it can be acknowledged from now on, even if it was not before.
         let written = self.write_watermark().and_then(|()| self.sync_watermark());
         self.has_failed = written.is_err();
         written.map_err(|cause| io_error(&self.path().with_file_name(WATERMARK), cause))

@@ -9,7 +9,7 @@ use redb::StorageBackend;
 use serde::{Deserialize, Serialize};
 use std::io;
 
-/// Zeros are written a page at a time. For a larger write Linux caches a larger folio, which every later append would
+/// Size in bytes of each write of zeros. For a larger write Linux caches a larger folio, which every later append would
 /// mark as dirty in full.
 const PAGE: u64 = 4096;
 /// Maximum number of bytes that one step preallocates.
@@ -22,7 +22,7 @@ const STAGED_BYTES_MAX: usize = 1 << 20;
 pub(super) struct Manifest {
     /// The number of the oldest one; the others follow without a gap.
     pub(super) first: u64,
-    /// Never empty.
+    /// The synced length of each segment in bytes, oldest first. Never empty.
     pub(super) lengths: Vec<u64>,
 }
 
@@ -33,12 +33,12 @@ impl Manifest {
 
     pub(super) fn decode(payload: &[u8]) -> Option<Self> {
         let manifest: Self = postcard::from_bytes_exact(payload).ok()?;
-        // The numbers must not overflow while the store runs.
+        // Limit `first`, so that segment numbers cannot overflow while the store runs.
         (!manifest.lengths.is_empty() && manifest.first < u64::MAX / 2).then_some(manifest)
     }
 
-    /// The row with the length of the last segment's file. It repeats the manifest, so that it is void once an earlier
-    /// release, which shortens that file, has written another.
+    /// Encodes the row with the reserved length of the last segment's file. The row repeats the manifest, so that it is
+    /// void once an earlier release, which shortens that file, has written a new manifest.
     pub(super) fn encode_reserved(&self, length: u64) -> Vec<u8> {
         [&self.encode()[..], &length.to_le_bytes()].concat()
     }
@@ -52,7 +52,7 @@ impl Manifest {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Extent {
     pub(super) length: u64,
-    /// The index from which the segment's records, if it has any there, have been replaced.
+    /// The index after the segment's last record that a later segment has not replaced.
     end: u64,
 }
 
@@ -77,7 +77,7 @@ impl Extents {
         self.first + self.sealed.len() as u64
     }
 
-    /// The active segment holds this suffix.
+    /// Records that `suffix` was written to the active segment.
     pub(super) fn add(&mut self, suffix: &Suffix) {
         self.replaced_from = self.replaced_from.min(suffix.from);
         for extent in &mut self.sealed {
@@ -105,14 +105,14 @@ impl Extents {
     }
 }
 
-/// See the module documentation.
+/// The segments of an open store, with the frame that will be appended next.
 pub(super) struct Segments {
     engine: EngineId,
     failures: FailureRecorder,
     pub(super) extents: Extents,
     /// The active segment.
     file: Box<dyn StorageBackend>,
-    /// The file has zeros from its last frame up to here.
+    /// The offset up to which the file is preallocated with zeros.
     allocated: u64,
     /// The file is durably at least this long; 0 until [`Self::reserve`] has succeeded.
     pub(super) reserved: u64,
@@ -128,7 +128,7 @@ pub(super) struct Segments {
 }
 
 impl Segments {
-    /// `file` has only zeros after its last frame.
+    /// Continues in `file`, the active segment, which must have only zeros after its last frame.
     pub(super) fn new(
         engine: EngineId,
         failures: FailureRecorder,
@@ -196,7 +196,7 @@ impl Segments {
         let offset = self.extents.active.length;
         let bytes = origin.add_header(offset, &frame.encode()).ok_or(io::ErrorKind::FileTooLarge)?;
         if let Err(error) = self.failures.record("write", self.file.write(offset, &bytes)) {
-            // After a reboot, the part that fitted would look like damage. This ends where the frame did.
+            // Erase the partial frame, which would look like damage after a reboot. The zeros fit as far as it did.
             let _ = self.file.write(offset, &vec![0; bytes.len()]);
             return Err(error);
         }
@@ -211,7 +211,7 @@ impl Segments {
         Ok(())
     }
 
-    /// As [`Self::flush`], for a checkpoint that follows. That also stores the vote. Returns whether there was a frame.
+    /// As [`Self::flush`], before a checkpoint, which stores the vote instead. Returns whether a frame was written.
     pub(super) fn flush_provisionally(&mut self) -> io::Result<bool> {
         let has_frame = !self.staged.suffixes.is_empty();
         self.staged.provisional = true;
@@ -225,7 +225,7 @@ impl Segments {
         Watermark { segment: self.extents.last(), start: end.saturating_sub(self.last_bytes), end }
     }
 
-    /// Continues in an empty file.
+    /// Seals the active segment, and makes the empty `file` the active one.
     pub(super) fn continue_in(&mut self, file: Box<dyn StorageBackend>) {
         self.extents.seal();
         self.file = file;
@@ -254,7 +254,7 @@ impl Segments {
         let step = PREALLOCATION_BYTES.min(segment_bytes / 2);
         let length = self.extents.active.length;
         let margin = step / 4;
-        // Large batches would be written twice, and gain little.
+        // Skip this if enough is preallocated, or for large batches: writing their space twice would gain little.
         if self.allocated >= segment_bytes.min(length + margin) || self.last_bytes > margin {
             return Ok(());
         }

@@ -1,5 +1,5 @@
-//! A note of the last synced frame, outside its segment. It shows a loss that leaves no trace there, such as zeros in the
-//! place of frames. It also shows that an incomplete frame was never acknowledged.
+//! The watermark: the position of the last synced frame, in a file of its own. It reveals losses that leave no trace in
+//! the segment, such as zeros in place of frames. It also shows that an incomplete frame was never acknowledged.
 //!
 //! It is written before a frame is acknowledged, but synced only after a provisional one. So it costs little and never
 //! leads, and lags only after a power loss.
@@ -33,7 +33,7 @@ pub(super) enum Coverage {
 const FORMAT: u8 = 2;
 
 impl LogStore {
-    /// `None` if it is missing, damaged, or of another store.
+    /// Reads the stored watermark. `None` if it is missing, damaged, or of another store.
     pub(super) fn watermark(&self) -> Option<(Watermark, Coverage)> {
         let directory = &self.options.directory;
         let stored_bytes = directory.read_watermark().ok()?;
@@ -47,7 +47,7 @@ impl LogStore {
         Some((watermark, coverage))
     }
 
-    /// If this fails, the last frame must not be acknowledged: the stored watermark would deny that.
+    /// Writes the watermark. On failure the last frame must not be acknowledged: the old watermark says it never was.
     pub(super) fn write_watermark(&self) -> io::Result<()> {
         let Some(segments) = &self.segments else { return Ok(()) };
         let directory = &self.options.directory;
