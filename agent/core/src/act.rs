@@ -50,7 +50,7 @@ pub enum AgentAction {
     Resync,
     /// Sets the gossip tag `condition`; an empty value removes it.
     AnnounceConditions(String),
-    /// On a server: joins the WAN pool through these names. `configured`: as for [`Self::JoinConfigured`].
+    /// On a server: joins the WAN pool through these addresses. `configured`: as for [`Self::JoinConfigured`].
     JoinWan {
         names: Vec<String>,
         configured: bool,
@@ -60,23 +60,23 @@ pub enum AgentAction {
         node: String,
         prune: bool,
     },
-    /// The first attempt to join has ended, so gossip shows the cluster if there is one.
+    /// Reports that the first attempt to join has ended, so that a server that found no cluster may bootstrap one.
     EndSearch,
-    /// Joins those of these former members that are still in this agent's cluster.
+    /// Joins these addresses of former members, where they still belong to this agent's cluster.
     Rejoin(Vec<SocketAddr>),
     /// Sets the services that are exempt from `deregister_critical_service_after`.
     Protect(Vec<lictor_catalog::model::ServiceId>),
-    /// Sets the services to which a minimum applies.
+    /// Sets the services that have a minimum number of available instances (`lictor-min-available`).
     SetMinimums(Vec<lictor_catalog::model::ServiceName>),
     /// On a server: shows, holds or finishes an upgrade.
     Upgrade(UpgradeOrder),
-    /// On a server: when agents have last talked to any server, by node ID. The first report switches the brake on mass
-    /// failures on, and a leader then needs one every second.
+    /// On a server: reports each agent's last contact with any server, by node ID. The first report enables
+    /// `mass_failure_brake`, and a leader then needs one every second.
     ReportContacts {
         collected_at: Instant,
         contacts: Vec<(Uuid, Instant)>,
     },
-    /// On a server: tells whether it could take over from a leader that lacks CPU time.
+    /// On a server: returns whether it could take over from a leader that lacks CPU time.
     CheckPromptness,
     /// Returns the tokens with which a check was registered.
     ListCredentials(CheckId),
@@ -90,13 +90,13 @@ pub enum AgentAction {
     ShowCheckEndpoint(CheckId),
     /// Returns this agent's gossip keys.
     ListOwnKeys,
-    /// On the leader: this server has shown a credential, and may be added.
+    /// On the leader: allows the given server, which has presented a credential, to be added to the cluster.
     AdmitServer(lictor_consensus::Member),
-    /// Takes the gossip keys that a server has sent.
+    /// Replaces this agent's gossip keys with those that a server has sent.
     AdoptKeys(Vec<Key>),
-    /// On the leader: when the agents without gossip have last talked to any server.
+    /// On the leader: reports the last contact of each agent without gossip with any server.
     ReportSilence(SilenceReport),
-    /// On an agent without gossip: what a server has reported of the cluster. `size` is the number of all agents.
+    /// On an agent without gossip: sets the cluster and its servers, as one reported them. `size` counts all agents.
     SetServers {
         cluster: Lineage,
         servers: Vec<Member>,

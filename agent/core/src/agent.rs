@@ -56,11 +56,11 @@ pub struct Agent {
     members: Arc<[Member]>,
     /// `members`, and the members of other clusters that this agent was joined with.
     listed_members: Arc<[Member]>,
-    /// Replaces the members that gossip knows.
+    /// On an agent without gossip: the members to use in place of gossip's list.
     assumed_members: Option<Arc<[Member]>>,
     /// The number of all agents, as a server has reported it to one without gossip.
     assumed_size: usize,
-    /// Joins that gossip is still working on.
+    /// The tickets of joins that are still in progress.
     joins: BTreeSet<Ticket>,
     leaving: Option<PendingLeave>,
     /// The servers among `members`.
@@ -69,12 +69,12 @@ pub struct Agent {
     servers: BTreeSet<SocketAddr>,
     /// The server's state when the gossip tags were last updated.
     server_tags: Option<(OwnServer, ClusterTags)>,
-    /// This server has caught up and knows a leader.
+    /// Whether this server has caught up and knows a leader.
     serves: bool,
-    /// A new [`LocalView`] is published at the end of this turn.
+    /// Whether to publish a new [`LocalView`] at the end of this turn.
     local_changed: bool,
     user_events: ReceivedEvents,
-    /// Sent after the view they refer to is published.
+    /// Responses that are held back until the view that they refer to is published.
     answers: Vec<Effect>,
     counts: Counts,
     monitor: ConditionMonitor,
@@ -150,7 +150,7 @@ impl Agent {
     }
 
     fn set_servers(&mut self, now: Instant, mut members: Vec<Member>, size: usize) {
-        // A lone gossip lists only this agent.
+        // Add this agent itself: with gossip disabled, it is the only member in gossip's list.
         members.extend(self.gossip.members());
         members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
         self.assumed_size = size;
@@ -233,7 +233,7 @@ impl Agent {
         }
     }
 
-    /// How many requests for the list of members were told to wait since the last call.
+    /// The number of requests for the member list that were deferred since the last call.
     pub fn take_deferred_count(&mut self) -> u64 {
         self.gossip.take_deferred_count()
     }
@@ -370,7 +370,7 @@ impl Agent {
         }
     }
 
-    /// Takes CPU time that the turns have used. A server that is late by that much is busy, and not starved.
+    /// Adds CPU time that the agent's turns have used. Ticks that are late by that much do not count as CPU starvation.
     pub fn add_work(&mut self, work: Duration) {
         self.with_role(|role| role.add_work(work));
     }
@@ -562,15 +562,15 @@ impl Agent {
         self.servers = servers;
     }
 
-    /// Another live member has this agent's ID. Anyone with the gossip key can claim that, so it must not stop a server
-    /// that verifies its peers. Such servers send their messages to one confirmed address only.
+    /// Handles another live member that has this agent's node ID, normally by exiting. A server that verifies its peers
+    /// only logs it, since anyone with the gossip key can claim an ID, and its peers use one confirmed address only.
     fn handle_duplicate_id(&mut self, id: Uuid, holder: SocketAddr, joiner: SocketAddr, effects: &mut Vec<Effect>) {
         let problem = format!(
             "node id {id} is alive at {holder} and this agent has it too, at {joiner}: its data directory is a \
              copy of a living one; empty it, or stop the other agent"
         );
         if self.role.as_ref().is_none_or(Role::trusts_gossip) {
-            // Restarted by a supervisor, it would replace the original at that one's next restart, with an outdated log.
+            // Mark the copied directory, or after a restart its outdated log could take the original's place.
             if self.role.as_ref().is_some_and(Role::is_returning) {
                 effects.push(Effect::MarkDuplicate(holder));
             }
@@ -584,7 +584,7 @@ impl Agent {
     fn log_member_event(&mut self, event: &MemberEvent, joins_summarized: bool) {
         let (word, member) = describe(event);
         match event {
-            // Only its tags changed: what matters of them, such as who leads or votes, is logged elsewhere.
+            // Log a change of tags at debug level: what matters, such as who leads or votes, is logged elsewhere.
             MemberEvent::Updated(_) => tracing::debug!("member {} at {} {word}", member.name, member.address),
             MemberEvent::Joined(_) if joins_summarized => {
                 tracing::debug!("member {} at {} {word}", member.name, member.address)
@@ -634,7 +634,7 @@ impl Agent {
         self.gossip.set_tags(now, tags);
     }
 
-    /// What readers see of this agent.
+    /// Builds the next snapshot of this agent's services, checks and members for readers.
     pub fn local_view(&mut self) -> LocalView {
         let (services, checks) = self.registry.view();
         let health_score = self.gossip.counts().unhealthy;

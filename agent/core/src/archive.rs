@@ -41,7 +41,7 @@ pub struct Meta {
     pub size: u64,
 }
 
-/// All of `meta.json`.
+/// The whole content of `meta.json`: Consul's fields, and lictor's additions.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Manifest {
     #[serde(flatten)]
@@ -50,17 +50,17 @@ pub struct Manifest {
     pub source: Source,
 }
 
-/// Where and when a backup was saved. Consul and earlier releases do not say.
+/// Where and when a backup was saved. Backups of Consul and of earlier releases lack these fields.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Source {
     #[serde(rename = "Datacenter", skip_serializing_if = "Option::is_none")]
     pub datacenter: Option<String>,
     #[serde(rename = "Cluster", skip_serializing_if = "Option::is_none")]
     pub cluster: Option<Uuid>,
-    /// The cluster, if the credentials were removed. Its agents must not follow such a backup, so `cluster` is `None`.
+    /// Replaces `cluster` in a backup without credentials, so that the source's agents do not move to its restore.
     #[serde(rename = "FilteredCluster", skip_serializing_if = "Option::is_none")]
     pub filtered_cluster: Option<Uuid>,
-    /// In Unix ms.
+    /// When the backup was saved, in ms since 1970.
     #[serde(rename = "SavedAt", skip_serializing_if = "Option::is_none")]
     pub saved_ms: Option<u64>,
 }
@@ -78,7 +78,7 @@ pub struct Configuration {
 pub struct Server {
     /// 0: voter, 1: non-voter.
     pub suffrage: u8,
-    /// Nil for a server of Consul that was known by its address.
+    /// The server's node ID. Nil for a Consul server that was identified by its address.
     #[serde(rename = "ID", deserialize_with = "lenient_id")]
     pub id: Uuid,
     pub address: String,
@@ -131,8 +131,7 @@ pub enum ArchiveError {
 /// Errors of `out`.
 pub fn write(view: &View, source: Source, out: impl Write) -> io::Result<()> {
     let store = view.store.to_backup();
-    // A tar states the size of a file before its content. Encoding twice costs time; buffering it all would cost
-    // memory.
+    // Encode the state twice, first to measure it: tar needs the size up front, and buffering would cost memory.
     let size = store.chunks().map(|chunk| chunk.len() as u64).sum();
     let meta = serde_json::to_vec(&Manifest { meta: meta(view, size), source })?;
     let mut tar = tar::Builder::new(GzEncoder::new(out, Compression::fast()));

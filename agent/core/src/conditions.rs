@@ -9,7 +9,7 @@ use std::time::Duration;
 
 /// The gossip tag with the conditions that an agent may be unable to write to the catalog.
 pub const CONDITION_TAG: &str = "condition";
-/// Slightly less than the longest time between two turns, so that an idle agent looks in each.
+/// Interval between two searches for conditions. Just under `TURN_INTERVAL_MAX`, so that no idle turn skips one.
 const INTERVAL: Duration = Duration::from_millis(900);
 
 #[derive(Debug, Default)]

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// The agents that have neither had a recent contact nor failed, each with the silence that counts against it.
+/// The agents that have no recent contact but have not failed yet, each with how long it has counted as silent.
 pub type Suspects = Vec<(Uuid, Duration)>;
 
-/// One collection of contacts from the servers.
+/// The last contacts of the agents without gossip, as collected from all servers at one time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SilenceReport {
     pub(crate) collected_at: Instant,
@@ -22,9 +22,9 @@ pub struct SilenceReport {
 }
 
 impl SilenceReport {
-    /// `contacts` has every node without gossip, and its last contact that a server remembers. An agent fails after a
-    /// silence of `limit`, which is `None` if the contacts of a working server are missing. After an outage, agents
-    /// wait for up to `reconnection_delay`, so a new leader's first verdict comes that much later.
+    /// `contacts` has every node without gossip, with its last contact that any server remembers. An agent fails after
+    /// a silence of `limit`, which is `None` if the contacts of a working server are missing. A new leader allows
+    /// `reconnection_delay` in addition, the longest that agents wait to reconnect after an outage.
     pub const fn new(
         collected_at: Instant,
         contacts: Vec<(Arc<Node>, Option<Instant>)>,
@@ -42,7 +42,7 @@ impl SilenceReport {
         }
     }
 
-    /// Says whether a server has lately been too busy to accept the connection of an agent.
+    /// Sets whether a server has recently been too busy to accept the connection of an agent.
     #[must_use]
     pub fn with_overload(self, is_overloaded: bool) -> Self {
         Self { is_overloaded, ..self }

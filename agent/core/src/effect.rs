@@ -24,18 +24,18 @@ use uuid::Uuid;
 /// Identifies a request; its answer carries the same ticket.
 pub type Ticket = u64;
 
-/// The state that a restore has replaced. It has the writes that arrived after the save before that restore.
+/// The catalog as it was just before a restore. It includes the writes since the backup that preceded the restore.
 #[derive(Debug)]
 pub struct ReplacedState {
     /// The ID of the restore.
     pub restore: u64,
-    /// When it was committed by the log's clock, and so the same at every server and start.
+    /// When the restore was committed, in ms since 1970. Taken from the log, so it is equal on all servers.
     pub unix_ms: u64,
     pub store: Store,
 }
 
 impl ReplacedState {
-    /// `None` unless the entry between these states has committed a restore.
+    /// Wraps `former` if the entry that led from it to `present` has committed a restore; otherwise `None`.
     pub(crate) fn of(former: Store, present: &Store) -> Option<Box<Self>> {
         let restore = present.last_restore().filter(|id| former.last_restore() != Some(*id))?;
         Some(Box::new(Self { restore, unix_ms: present.clock().saturating_add(present.time_ms()), store: former }))
@@ -47,7 +47,7 @@ impl ReplacedState {
 pub struct Job {
     pub batch: u64,
     pub writes: Vec<Write>,
-    /// Answers wait until it is durable.
+    /// Whether the batch must be synced before it is reported as written.
     pub sync: bool,
     /// The state that belongs to the `Install` or `Compact` among the writes.
     pub state: Option<Store>,
@@ -65,7 +65,7 @@ impl Job {
     }
 }
 
-/// What a member's tags say about the server behind an address.
+/// The identity that a member claims in its gossip tags as a server, to be confirmed over the server port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ServerClaim {
     pub node: Uuid,
@@ -106,21 +106,21 @@ pub enum Effect {
     },
     /// Check the claim over the server port with verified TLS. If it holds, it returns as an event.
     ConfirmServer(ServerClaim),
-    /// This server belongs to that cluster from now on; its messages and greetings carry the id.
+    /// This server now belongs to this cluster; its messages and connection handshakes must carry the id.
     Cluster(Uuid),
     /// This agent is in this cluster from now on, as a server or as a client agent.
     Lineage(Lineage),
-    /// Persist this for the next start. It precedes a change of the cluster.
+    /// Persist a client agent's history of servers and clusters. It is emitted before a change of cluster.
     KeepHistory(ClusterHistory),
     /// Persist the feature level at which an upgrade is held, before any later effect.
     KeepHold(Option<u32>),
-    /// This server's data directory is a copy of that of the live server at this address, and must not be started again.
+    /// Prevent further starts from this data directory: it is a copy of that of the live server at this address.
     MarkDuplicate(SocketAddr),
     /// Write a batch to the log store.
     Store(Job),
     /// A state that is no longer needed. Dropping it takes long, so that is done on another thread.
     Retire(Store),
-    /// Save this state before the log is compacted. Until then, a restart repeats the effect.
+    /// Save the state that a restore has replaced, before the log is compacted. Until then, a restart repeats this.
     SaveReplaced(Box<ReplacedState>),
     /// Run a check once; its outcome returns as an event.
     Probe {
@@ -133,7 +133,7 @@ pub enum Effect {
     },
     /// Persist these gossip keys.
     KeepKeys(Vec<Key>),
-    /// Records of local state, in order; written durably if a ticket waits for them.
+    /// Persist these records of local state, in order; durably if a ticket waits for them.
     Persist {
         ticket: Option<PersistTicket>,
         writes: Vec<Record>,
@@ -153,7 +153,7 @@ pub enum Effect {
     /// Anti-entropy needs the rows of this node from the catalog.
     Fetch {
         ticket: SyncTicket,
-        /// The fingerprint of its last read, so that unchanged rows need not be sent.
+        /// The fingerprint of the rows that were read last, so that unchanged rows need not be sent.
         known: Option<u64>,
     },
     /// For the metrics: how long a change of this agent's services took to reach the catalog.
@@ -172,20 +172,20 @@ pub enum Effect {
     Exit(ExitReason),
     /// An effect of the WAN pool.
     Wan(WanEffect),
-    /// Send this to a peer's server port, if its release supports reports. It may be lost.
+    /// Send a report on this replica to a peer's server port, if its release supports reports. It may be lost.
     Report {
         address: SocketAddr,
         report: Box<ReplicaReport>,
     },
     /// Compute the digest of this state on another thread; it returns as an event.
     Digest(Store),
-    /// Run on another thread, and report the result as `Event::ListJobFinished`.
+    /// Encode or decode a member list on another thread, and report the result as `Event::ListJobFinished`.
     ListJob(Box<ListJob>),
-    /// The live servers differ in the local view that was published last.
+    /// The set of live servers has changed; the local view that was published last has the new one.
     ServersChanged,
     /// Show readers which of the agent's services the servers have denied.
     PublishDenied(lictor_local::DeniedServices),
-    /// Show readers which withdrawals the catalog may lack.
+    /// Show readers the instances that were taken out of service here, but that the catalog may still serve.
     PublishWithdrawn(lictor_local::WithdrawnServices),
 }
 
@@ -245,16 +245,16 @@ pub enum Answer {
     /// A write was proposed, but this server cannot store it. Its outcome is unknown.
     DiskFailed,
     Upgrade(Box<UpgradeStatus>),
-    /// The agents that gossip has lost in a mass failure, by node ID.
+    /// The agents that failed in gossip during a mass failure, by node ID. The leader needs their last contacts.
     Doubted(Vec<Uuid>),
-    /// Whether this server's ticks are on time, and it is fit to lead.
+    /// Whether this server gets enough CPU time, and is otherwise fit to lead.
     Prompt(bool),
     Credentials(Vec<Credential>),
     OwnKeys(Vec<Key>),
     RegistrationTokens(Vec<lictor_local::RegistrationToken>),
-    /// `None` if there is no such check, or it connects to nothing.
+    /// The host and port to which a check connects; `None` if there is no such check, or it connects to nothing.
     CheckEndpoint(Option<(String, u16)>),
-    /// The leader's response to a report of silence.
+    /// The response to `AgentAction::ReportSilence`: the agents without gossip that the leader suspects.
     Suspects(Suspects),
 }
 

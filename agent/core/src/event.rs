@@ -65,7 +65,7 @@ pub enum Event {
     Stored {
         batch: u64,
     },
-    /// The disk is full; the batch is kept and written again.
+    /// The disk is full; the host keeps the batch and retries the write.
     StoreFull {
         batch: u64,
     },
@@ -120,14 +120,14 @@ pub enum Event {
     /// A fetch or a push of anti-entropy has failed at its first attempt, and is being retried. Responses to local
     /// changes stop waiting for the catalog.
     Held,
-    /// For the WAN pool.
+    /// A gossip event of the WAN pool.
     Wan(WanEvent),
     /// As [`Self::Join`], through the addresses of `retry_join`.
     JoinConfigured {
         addresses: Vec<SocketAddr>,
         ticket: Ticket,
     },
-    /// From another server.
+    /// Another server's report on its replica.
     Report(Box<ReplicaReport>),
     /// The result of an `Effect::Digest`.
     Digest(Digest),

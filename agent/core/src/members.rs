@@ -4,8 +4,8 @@ use lictor_gossip::Member;
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-/// Both lists are in the order of names and IDs. Returns the members that are missing in `new` or have another name
-/// there, and those of `new` that are new or changed. An unchanged member costs a comparison of pointers.
+/// Compares two lists, both sorted by name and ID. Returns the members that are missing in `new` or have another name
+/// there, and those of `new` that are new or changed. An unchanged member costs only a comparison of pointers.
 pub(crate) fn differences<'a>(old: &'a [Member], new: &'a [Member]) -> (Vec<&'a Member>, Vec<&'a Member>) {
     let mut removed = Vec::new();
     let mut changed = Vec::new();

@@ -38,7 +38,7 @@ pub struct Settings {
 const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of answers that wait for the catalog; more are sent immediately.
 const PENDING_MAX: usize = 1024;
-/// Maximum time that a drain waits for the servers' decision: enough for an earlier push and its own to wait for a leader.
+/// Maximum time that a drain waits for the servers' decision. An earlier push and its own may each wait for a leader.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(20);
 
 type Rows = (Arc<BTreeMap<ServiceId, Arc<Service>>>, Arc<BTreeMap<CheckId, Arc<Check>>>);
@@ -70,9 +70,9 @@ pub struct LocalRegistry {
     local: Local,
     sync: AntiEntropy,
     rng: Rng,
-    /// By the ticket of their write to disk.
+    /// Requests whose change takes effect once it is on disk, by the ticket of that write.
     unpersisted: BTreeMap<lictor_local::Ticket, UnpersistedRequest>,
-    /// The same for changes that are in effect already.
+    /// Requests whose change is already in effect but not on disk yet, by the ticket of that write.
     applied: BTreeMap<lictor_local::Ticket, UnpersistedRequest>,
     /// Requests whose change is not in the catalog yet, the oldest first.
     unsynced: Vec<PendingResponse>,
@@ -88,7 +88,7 @@ pub struct LocalRegistry {
     changed: bool,
     published_denied: DeniedServices,
     published_withdrawn: WithdrawnServices,
-    /// Responses wait for the catalog only while a server may be reachable.
+    /// Whether a server is reachable. Responses wait for the catalog only while one may be.
     servers: ServerReachability,
     /// The agent is leaving: nothing more is written to the catalog.
     is_sync_stopped: bool,
@@ -97,7 +97,7 @@ pub struct LocalRegistry {
 /// Whether anti-entropy can reach a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ServerReachability {
-    /// None has been reached since the start. Changes wait for one until this time.
+    /// No server has been reached since the start. Responses wait for one until this time.
     Unknown(Instant),
     /// The last request to a server was answered.
     Reachable,
@@ -106,8 +106,8 @@ enum ServerReachability {
 }
 
 impl LocalRegistry {
-    /// `records` are those that the last process left, each with the name of its file. `ports` replaces the default
-    /// ranges of assigned ports.
+    /// Restores the local state from `records`, the files that the last process persisted, each with its name. `ports`
+    /// replaces the default ranges of assigned ports.
     #[must_use]
     pub fn start(
         settings: Settings,
@@ -159,7 +159,7 @@ impl LocalRegistry {
     /// Applies settings that were read again. Registrations and statuses stay.
     pub(crate) fn configure(&mut self, now: Instant, settings: Settings) {
         let Settings { mut node, local, sync, services, checks } = settings;
-        // A change of `disable_gossip` needs a restart.
+        // Keep the current value of `disable_gossip`: changing it needs a restart.
         node.set_without_gossip(self.local.node().is_without_gossip());
         let keys = self.local.node().meta.get_key_value(GOSSIP_KEYS_META);
         node.meta.extend(keys.map(|(key, value)| (key.clone(), value.clone())));
@@ -177,7 +177,7 @@ impl LocalRegistry {
         }
     }
 
-    /// Gossip cannot ask an agent without it for its keys, so its node names them.
+    /// Puts the fingerprints of the keys into the node's metadata, if this agent cannot be queried through gossip.
     pub(crate) fn set_gossip_keys(&mut self, keys: &[lictor_gossip::Key]) {
         if keys.is_empty() || !self.local.node().is_without_gossip() {
             return;
@@ -252,7 +252,7 @@ impl LocalRegistry {
         self.answers.push((drain.ticket, Err(refused)));
     }
 
-    /// A drain must not begin after the request to end it.
+    /// Cancels the pending drains of a service, so that none begins after the request to end it.
     fn cancel_drains(&mut self, service_id: &ServiceId) {
         let key = service_id.folded();
         self.abandon_drains(
@@ -280,7 +280,7 @@ impl LocalRegistry {
         }
     }
 
-    /// A change was written to disk, or `failed` says why not.
+    /// Handles the end of a change's write to disk. `failed` has the error, if any.
     pub(crate) fn persisted(&mut self, now: Instant, persisted: lictor_local::Ticket, failed: Option<String>) {
         let result = self.local.persisted(now, persisted, failed.map_or(Ok(()), Err), &mut self.local_effects);
         if let Some(request) = self.applied.remove(&persisted) {
@@ -393,7 +393,7 @@ impl LocalRegistry {
         self.local.settle(now, &mut self.local_effects);
     }
 
-    /// Deregisters the services that a client has asked for through another agent, or tells it why not.
+    /// Handles the catalog's requests, made through other agents, to deregister local services. Refusals are pushed.
     fn answer_removal_requests(&mut self, now: Instant, store: &Store) {
         for request in store.removal_requests(&self.local.node().name) {
             let Some(listed) = store.service(&request.node, &request.service_id) else { continue };
@@ -429,7 +429,7 @@ impl LocalRegistry {
             PushResult::Failed => Err(SyncError::Failed("no server took it".to_owned())),
         };
         self.sync.pushed(now, ticket, result, &mut self.local, &mut self.rng, &mut self.sync_effects);
-        // Stores a denial, or its end.
+        // Persist that the servers have denied a service, or no longer do.
         self.local.settle(now, &mut self.local_effects);
     }
 
@@ -451,12 +451,12 @@ impl LocalRegistry {
         self.local.set_minimums(now, services, &mut self.local_effects);
     }
 
-    /// No server could be reached: changes are answered at once until one can.
+    /// Notes that no server could be reached: changes are answered at once until one can.
     pub(crate) const fn servers_away(&mut self) {
         self.servers = ServerReachability::Unreachable;
     }
 
-    /// There is a server that can be reached, perhaps a new one.
+    /// Notes that a server, perhaps a new one, is reachable, and lets anti-entropy resume.
     pub(crate) fn server_known(&mut self, now: Instant) {
         self.servers = ServerReachability::Reachable;
         self.sync.server_appeared(now, &mut self.rng);
@@ -473,7 +473,7 @@ impl LocalRegistry {
         self.servers == ServerReachability::Reachable && self.sync.needs_read() && self.local.allows_tag_override()
     }
 
-    /// Has the node removed from the catalog. Returns whether that is still under way.
+    /// Asks anti-entropy to remove this node from the catalog. Returns whether the removal is still pending.
     pub(crate) fn remove_node(&mut self, now: Instant) -> bool {
         self.sync.remove_node(now);
         !self.is_sync_stopped && self.sync.is_removal_pending(self.local.node())
@@ -489,7 +489,7 @@ impl LocalRegistry {
         self.sync.set_coordinate(now, coordinate);
     }
 
-    /// The number of living members: the more there are, the less often each one runs a full sync.
+    /// Sets the number of live members: the more there are, the less often each one runs a full sync.
     pub(crate) const fn cluster_size(&mut self, members: usize) {
         self.sync.set_members(members);
     }

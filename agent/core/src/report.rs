@@ -6,7 +6,7 @@ use lictor_consensus::{EngineId, LogEnd};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// Must rise whenever [`Store::hash`] of the same log can differ from that of the previous release.
+/// The version of the digest. Raise it whenever [`Store::hash`] of the same log can differ from the previous release's.
 const DIGEST_VERSION: u32 = 1;
 
 /// A hash of the whole catalog at one index.
@@ -18,7 +18,7 @@ pub struct Digest {
 }
 
 impl Digest {
-    /// Takes as long as encoding the store.
+    /// Hashes the store, which takes as long as encoding it.
     pub fn of(store: &Store) -> Self {
         Self { version: DIGEST_VERSION, index: store.index(), hash: store.hash() }
     }
@@ -34,14 +34,14 @@ impl Digest {
 pub struct ReplicaReport {
     pub(crate) cluster: Uuid,
     pub(crate) from: EngineId,
-    /// Random, and new with each start and each loss of records.
+    /// A random number of the sender, which changes with each start and each loss of log records.
     pub(crate) nonce: u64,
     /// The receiver's nonce, which proves that this report is newer than the receiver's last start or loss.
     pub(crate) echo: Option<u64>,
     pub(crate) integrity: Integrity,
     pub(crate) end: LogEnd,
     pub(crate) voters: Vec<EngineId>,
-    /// The last epoch in which this process has led.
+    /// The last epoch in which the sender has led since its start.
     pub(crate) led: Option<u64>,
     /// The sender's leader, once the sender has applied an entry of that leader.
     pub(crate) leader: Option<EngineId>,

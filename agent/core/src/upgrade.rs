@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// The lowest feature level at which this release writes, and that a server beside it must support.
+/// The lowest feature level at which this release writes. All other servers in its cluster must support it.
 pub(crate) const LEVEL_MIN: u32 = 17;
 /// The release to which a server can be rolled back while the cluster has `LEVEL_MIN`.
 pub(crate) const PREVIOUS_RELEASE: &str = "0.4.0";

@@ -27,7 +27,7 @@ const PORT_TAG: &str = "wan_join_port";
 const ADDRESS_TAG: &str = "wan_addr";
 /// A LAN tag: the other datacenters that a server knows, separated by commas. Those without a live member come first.
 const DATACENTERS_TAG: &str = "wan_dcs";
-/// In bytes, so that all tags fit in a packet.
+/// Maximum length in bytes of the value of `DATACENTERS_TAG`, so that all tags fit in a packet.
 const DATACENTERS_MAX: usize = 256;
 /// The ticket of joins that the pool makes by itself. Those of requests count up from 1.
 const OWN_JOIN: Ticket = Ticket::MAX;
@@ -59,13 +59,13 @@ pub struct WanPool {
     gossip: Gossip,
     facts: Arc<Facts>,
     view: Arc<WanView>,
-    /// The LAN's members when they were last joined, and when to look at them again.
+    /// The LAN's members as of the last search for servers to join, and when the next search is due.
     lan: Arc<[Member]>,
     next_join: Option<Instant>,
     remembered: Vec<Member>,
-    /// From then on they are not joined: their addresses may have been reused.
+    /// When to stop joining the `remembered` servers, whose addresses may have been reused by then.
     remembered_until: Instant,
-    /// Whether the view may list other members than it should.
+    /// Whether the members in `view` must be recomputed.
     is_outdated: bool,
 }
 
@@ -105,7 +105,7 @@ impl WanPool {
         })
     }
 
-    /// Takes the [`WanView::remote_servers`] of the last run.
+    /// Restores the [`WanView::remote_servers`] of the last run. They are listed as failed until they are joined.
     pub fn remember(&mut self, servers: Vec<Member>, now: Instant) {
         self.remembered = servers.into_iter().map(|server| Member { status: MemberStatus::Dead, ..server }).collect();
         self.next_join = Some(now);
@@ -137,13 +137,13 @@ impl WanPool {
         self.gossip.leave(now);
     }
 
-    /// Returns whether a member has this name.
+    /// Forces the server with this name to leave. Returns whether there is one.
     pub(crate) fn force_leave(&mut self, now: Instant, name: &str, prune: bool) -> bool {
         self.forget(|server| server.name.eq_ignore_ascii_case(name)) | self.gossip.force_leave(now, name, prune).is_ok()
     }
 
     pub(crate) fn set_keys(&mut self, keys: &[Key]) {
-        // The LAN has accepted the same keys.
+        // This cannot fail: the LAN pool has accepted the same keys.
         let _ = self.gossip.set_keys(keys);
     }
 
@@ -293,7 +293,7 @@ impl WanPool {
             }
             _ => return,
         };
-        // The LAN reports this datacenter's servers.
+        // Log only remote servers: the LAN pool logs those of this datacenter.
         if self.is_remote(&member) {
             tracing::info!("WAN member {} at {} {word}", member.name, member.address);
         }

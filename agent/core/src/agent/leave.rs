@@ -6,7 +6,7 @@ use crate::server::role::Role;
 use lictor_base::time::Instant;
 use std::time::Duration;
 
-/// Maximum time that a leave waits to read the tags that the catalog owns.
+/// Maximum time that a leave waits to read service tags from the catalog (`EnableTagOverride`).
 const TAGS_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often a leaving leader offers leadership again. If no other server takes it before the leave ends, the others
 /// elect.
@@ -19,10 +19,10 @@ const GOSSIP_LEAVE_TIME: Duration = Duration::from_secs(5);
 pub(super) struct PendingLeave {
     tickets: Vec<Ticket>,
     pub(super) deadline: Instant,
-    /// When leadership is offered next; an offer that was not taken is repeated.
+    /// When to try the next leadership transfer; a failed one is repeated.
     next_transfer: Instant,
     started: Instant,
-    /// The agent stops even if the other voters need it.
+    /// Whether the agent stops even if the other voters need it for their quorum.
     is_unconditional: bool,
 }
 
@@ -54,8 +54,8 @@ impl Agent {
         self.continue_leave(now, effects);
     }
 
-    /// A leader hands over before it leaves, so that writes do not stop for an election. A voter is removed from the
-    /// voters first, so that the others keep a quorum.
+    /// Advances the leave. A leader first hands leadership over, so that writes do not stop for an election. A voter
+    /// first waits for its removal from the voters, so that the others keep a quorum.
     pub(super) fn continue_leave(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         let Some(leaving) = &mut self.leaving else { return };
         let is_overdue = now + GOSSIP_LEAVE_TIME >= leaving.deadline;
@@ -72,7 +72,7 @@ impl Agent {
             return;
         }
 
-        // The leader is about to remove this node from the catalog, and its tags with it.
+        // Wait to adopt overridden tags from the catalog: the leader is about to remove this node, and them with it.
         if now < leaving.started + TAGS_TIMEOUT && self.registry.awaits_tags() {
             return;
         }
@@ -89,7 +89,7 @@ impl Agent {
         }
         let waits = self.role.as_mut().is_some_and(|role| role.waits_to_leave(may_transfer, now, effects));
         if !waits || is_overdue {
-            // This cannot be undone, and nothing may register the node again.
+            // Leaving gossip cannot be undone, and anti-entropy must not register the node again.
             leaving.is_unconditional = true;
             self.registry.stop_syncing();
             self.gossip.leave(now);

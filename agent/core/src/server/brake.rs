@@ -15,20 +15,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use uuid::Uuid;
 
-/// A mass failure has at least this many agents, and over one in [`FLEET_SHARE`], within [`WINDOW`].
+/// A mass failure is the failure of at least this many agents, and of over one in [`FLEET_SHARE`], within [`WINDOW`].
 const FAILURES_MIN: usize = 5;
 const FLEET_SHARE: usize = 10;
 const WINDOW: Duration = Duration::from_secs(60);
-/// How long an agent has to show that it is alive. Collecting the contacts adds up to 2 s.
+/// Time that an agent in a mass failure gets to contact a server. Collecting the contacts adds up to 2 s.
 const GRACE: Duration = Duration::from_secs(7);
-/// How long an agent that has shown it may be silent.
+/// How long such an agent may be silent after a contact, before it counts as failed.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
-/// The same in a large cluster, where agents without a subscription poll once in 2 ms for each member.
+/// `SILENCE_MAX` per member in a large cluster, where an agent without a subscription polls every 2 ms per member.
 const SILENCE_PER_MEMBER: Duration = Duration::from_micros(2200);
-/// After a longer time between two reports, the leader itself was paused.
+/// Longest normal gap between two reports of contacts. A longer one means that the leader itself was paused.
 pub(super) const REPORT_GAP_MAX: Duration = Duration::from_secs(5);
 
-/// What the leader makes of an agent that is not alive in gossip.
+/// The leader's judgement of an agent that is not alive in gossip.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Verdict {
     #[default]
@@ -41,9 +41,9 @@ pub(super) enum Verdict {
 #[derive(Debug, Default)]
 struct Absence {
     since: Instant,
-    /// `None` while it is only suspect.
+    /// When the agent failed; `None` while it is only suspect.
     failed_at: Option<Instant>,
-    /// Whether the brake applies to the agent. That lasts until gossip has the agent again.
+    /// Whether the brake applies to the agent. It does until the agent is alive in gossip again.
     is_doubted: bool,
     grace_end: Instant,
     /// The agent's last contact with a server after `since`.
@@ -51,7 +51,7 @@ struct Absence {
     verdict: Verdict,
 }
 
-/// Not replicated: a new leader counts the failures that the catalog does not show yet as new ones.
+/// The leader's record of failed agents. Not replicated: failures that the catalog lacks are new to a new leader.
 #[derive(Debug, Default)]
 pub(super) struct Brake {
     /// The members whose status the next update has to read.
@@ -61,7 +61,7 @@ pub(super) struct Brake {
     failures: BTreeMap<Uuid, Instant>,
     /// When the last collection of contacts began. Without any, the brake is off.
     collected_at: Option<Instant>,
-    /// The previous leader has reported that its brake holds.
+    /// Whether the previous leader has reported an ongoing mass failure.
     is_inherited: bool,
 }
 
@@ -89,8 +89,8 @@ impl Brake {
         }
     }
 
-    /// Takes the members of gossip, and the nodes that it has not known for almost too long. Returns the agents whose
-    /// verdict has changed.
+    /// Updates the verdicts, and returns the agents whose verdict has changed. `unknown`: the nodes that gossip has not
+    /// known for so long that they are about to turn critical.
     pub(super) fn update(
         &mut self,
         now: Instant,
@@ -156,7 +156,7 @@ impl Brake {
         }
     }
 
-    /// Suspects count too, or the first agents of every mass failure would be marked.
+    /// Whether the failures amount to a mass failure. Suspects count too, or its first agents would turn critical.
     fn exceeds_threshold(&self, members: &Roster) -> bool {
         let earlier = self.absences.iter().filter(|(id, _)| !self.failures.contains_key(id));
         let suspects = earlier.filter(|(_, absence)| absence.failed_at.is_none()).count();
@@ -170,7 +170,7 @@ impl Brake {
         failures >= FAILURES_MIN && failures * FLEET_SHARE > fleet()
     }
 
-    /// Whether an agent has failed in gossip, and is not marked for it.
+    /// Whether the brake currently keeps an agent that has failed in gossip from turning critical.
     fn holds(&self) -> bool {
         self.absences.values().any(|absence| absence.failed_at.is_some() && absence.verdict != Verdict::Failed)
     }
@@ -179,7 +179,7 @@ impl Brake {
         self.absences.get(&id).map_or(Verdict::Failed, |absence| absence.verdict)
     }
 
-    /// The agents whose contacts are needed.
+    /// The agents to which the brake applies, and whose contacts must therefore be collected.
     pub(super) fn doubted(&self) -> Vec<Uuid> {
         self.absences.iter().filter(|(_, absence)| absence.is_doubted).map(|(id, _)| *id).collect()
     }
@@ -196,7 +196,7 @@ fn member_node(store: &Store, id: Uuid) -> Option<&Node> {
     store.node_by_id(id).map(|node| &**node).filter(|node| !node.is_without_gossip())
 }
 
-/// How long the catalog has shown a node as failed: zero if it does not, `None` without the node or the date.
+/// How long the catalog has shown a node as failed: zero if it does not; `None` if the node or that time is unknown.
 fn failure_age(id: Uuid, unix_ms: u64, store: &Store) -> Option<Duration> {
     let node = member_node(store, id)?;
     if store.check(&node.name, SERF_HEALTH).is_none_or(|check| check.status != Status::Critical) {

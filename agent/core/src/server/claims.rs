@@ -47,13 +47,13 @@ fn claim_of(member: &Member, ours: Option<Uuid>) -> Option<ServerClaim> {
 }
 
 impl Claims {
-    /// Starts from the servers that are in use already, so that a reload does not interrupt consensus.
+    /// Treats the servers among `members` as confirmed, so that enabling the checks does not interrupt consensus.
     pub(super) fn trusting(members: &[Member], cluster: Option<Uuid>) -> Self {
         let entry = |member: &Member| Some((member.id, (claim_of(member, cluster)?, member.clone())));
         Self { confirmed: members.iter().filter_map(entry).collect(), ..Self::default() }
     }
 
-    /// The members as far as they are confirmed. New claims are queued for [`Self::probe`].
+    /// Returns `members` without their unconfirmed claims. New claims are queued for [`Self::probe`].
     pub(super) fn filter(&mut self, members: &[Member], me: Uuid, cluster: Option<Uuid>, now: Instant) -> Vec<Member> {
         let mut confirmed = BTreeMap::new();
         let mut pending = BTreeMap::new();
@@ -77,14 +77,14 @@ impl Claims {
                 pending.insert(member.id, running.unwrap_or_else(first));
             }
 
-            // A server may restart in place as a client agent.
+            // Keep the last confirmed claim, unless the server has restarted at the same address as a client agent.
             match previous.filter(|(_, known)| member.is_server() || member.address != known.address) {
                 Some((claim, known)) => {
                     let known = Member { status: status_of(known, member), ..known.clone() };
                     confirmed.insert(member.id, (*claim, known.clone()));
                     filtered.push(known);
                 }
-                // A failed server cannot respond, and is never added to anything. Its tags name it among the voters.
+                // Hide unconfirmed tags, except a failed server's: it is never added, and they name it as a voter.
                 None if member.is_server() && (member.is_live() || claim.is_some_and(|c| self.has(c.engine))) => {
                     filtered.push(Member { tags: Arc::default(), ..member.clone() });
                 }
@@ -146,14 +146,14 @@ impl Claims {
         self.confirmed.contains_key(&node)
     }
 
-    /// Whether this server has confirmed that it belongs to a later generation of `cluster`.
+    /// Whether the server `node` has confirmed that it belongs to a later generation of `cluster`.
     pub(super) fn supersedes(&self, node: Uuid, cluster: Uuid) -> bool {
         self.confirmed.get(&node).is_some_and(|(claim, _)| claim.supersedes == Some(cluster))
     }
 }
 
-/// The status of a confirmed server, whose ID `member` now uses with another claim. That member cannot revive it, nor
-/// leave in its name from another address.
+/// The status to show for the confirmed server `known`, whose ID `member` now uses with another claim. `member` can
+/// neither revive that server, nor leave in its name from another address.
 fn status_of(known: &Member, member: &Member) -> MemberStatus {
     match member.status {
         MemberStatus::Alive | MemberStatus::Suspect => known.status,

@@ -30,7 +30,7 @@ impl Deferred {
         self.job.is_none()
     }
 
-    /// No batch is held for longer than a tick.
+    /// Makes the held batches due, so that none is held for longer than a tick.
     pub(super) const fn tick(&mut self) {
         self.is_due = self.job.is_some();
     }

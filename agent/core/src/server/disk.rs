@@ -1,6 +1,6 @@
 //! Whether this server can write its log, judged by the progress of the batches that it submits.
 //!
-//! Time is counted in ticks, so that a paused process does not blame its disk.
+//! Time is counted in ticks, so that a pause of the process does not count as a stall of the disk.
 
 /// Number of ticks without a completed batch after which the disk counts as failed: 3 s.
 const STALL_TICKS: u64 = 60;
@@ -52,7 +52,7 @@ impl DiskMonitor {
         self.has_failed() && self.pending.is_some()
     }
 
-    /// Whether pending writes should stop waiting for it.
+    /// Whether the disk has been failing for so long that pending writes should stop waiting for it.
     pub(super) fn is_overdue(&self) -> bool {
         self.failed_ticks.is_some_and(|ticks| ticks >= GRACE_TICKS)
     }

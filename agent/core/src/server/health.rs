@@ -22,7 +22,7 @@ pub(crate) struct ServerHealthTracker {
 }
 
 impl ServerHealthTracker {
-    /// A follower answers every message of the leader, at least ten times a second.
+    /// Records a message from a server. A healthy follower responds to the leader at least ten times a second.
     pub(crate) fn hear(&mut self, from: EngineId, now: Instant) {
         self.last_heard.insert(from, now);
     }
@@ -53,8 +53,8 @@ impl ServerHealthTracker {
         self.states.retain(|engine, _| known(engine));
     }
 
-    /// The health of one server at `now`; `None` unless this server leads. `alive`: as gossip sees a follower; for the
-    /// leader, whether its disk works.
+    /// The health of one server at `now`; `None` unless this server leads. `alive`: for a follower, whether it is alive
+    /// in gossip; for the leader, whether its disk works.
     pub(crate) fn judge(
         &mut self,
         now: Instant,

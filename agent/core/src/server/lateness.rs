@@ -6,17 +6,17 @@ use lictor_base::time::Instant;
 use std::time::Duration;
 
 const PERIOD: Duration = Duration::from_secs(1);
-/// A shorter delay is usual on a busy machine. A CPU quota stops a process for up to 100 ms.
+/// Shortest delay of a tick that is a stall. Less is usual on a busy machine; a CPU quota causes up to 100 ms.
 const STALL_MIN: Duration = Duration::from_millis(25);
-/// A period is stalled if stalls took one part in so many of it.
+/// A period counts as stalled if stalls took at least `1 / STALLED_SHARE` of it.
 const STALLED_SHARE: u32 = 3;
-/// A period is late if all delays took one part in so many of it.
+/// A period counts as late if all delays together took at least `1 / LATE_SHARE` of it.
 const LATE_SHARE: u32 = 10;
-/// The periods that count: the last ten.
+/// Bit mask that selects the last ten periods.
 const HISTORY: u16 = (1 << 10) - 1;
-/// A server is starved from this many stalled periods on.
+/// A server counts as starved of CPU time once this many of the last ten periods were stalled.
 const STALLED_MIN: u32 = 8;
-/// With this many stalled periods it is no longer starved, and with this many late ones it is prompt.
+/// Starvation ends at this many stalled periods of the last ten. A prompt server has at most this many late ones.
 const TOLERATED: u32 = 2;
 
 #[derive(Debug, Default)]
@@ -24,7 +24,7 @@ pub(super) struct LatenessMonitor {
     /// The CPU time that the state machine has used since the last tick.
     work: Duration,
     period: Option<Period>,
-    /// One bit for each period, the newest lowest.
+    /// Which recent periods were stalled, and which late: one bit for each, the newest in the lowest bit.
     stalled: u16,
     late: u16,
     is_starved: bool,
@@ -64,12 +64,13 @@ impl LatenessMonitor {
         self.is_starved
     }
 
-    /// Whether no recent period was late. Otherwise every tick is needed as a sample.
+    /// Whether no recent period was late. Only then may the server sleep through ticks; otherwise it must measure each.
     pub(super) const fn is_punctual(&self) -> bool {
         self.late == 0
     }
 
-    /// Far stricter than not being starved, so that servers under the same load never count as better than each other.
+    /// Whether this server has CPU time to spare. Far stricter than not being starved, so that servers under the same
+    /// load never count as better than each other.
     pub(super) const fn is_prompt(&self) -> bool {
         self.late.count_ones() <= TOLERATED
     }

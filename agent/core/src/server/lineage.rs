@@ -15,7 +15,7 @@ fn generation(cluster: Uuid) -> u16 {
     u16::from_be_bytes([bytes[LINEAGE_END], bytes[LINEAGE_END + 1]])
 }
 
-/// The id under which a recovered cluster goes on; `random` is random.
+/// The id of the next generation of `cluster`, after a recovery. `random` supplies its last six bytes.
 pub fn next(cluster: Uuid, random: Uuid) -> Uuid {
     let mut bytes = random.into_bytes();
     bytes[..LINEAGE_END].copy_from_slice(&cluster.as_bytes()[..LINEAGE_END]);

@@ -6,8 +6,8 @@
 use lictor_base::time::Instant;
 use std::time::Duration;
 
-/// For how long log time goes on after the last turn in which the leader could write. Far longer than a tick or a usual commit,
-/// and far shorter than a TTL.
+/// How long log time keeps advancing after the last turn in which the leader could write. Far longer than a tick or a
+/// usual commit, and far shorter than a session's TTL.
 const RUN_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug)]

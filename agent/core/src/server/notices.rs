@@ -11,11 +11,11 @@ const HOLD: Duration = Duration::from_millis(3);
 
 #[derive(Debug)]
 pub(super) struct Notices<T> {
-    /// The latest one for each peer.
+    /// The latest commit notice for each peer.
     held: BTreeMap<EngineId, T>,
-    /// Whether one was added in this turn.
+    /// Whether a notice was added in this turn.
     is_new: bool,
-    /// When the last one was added.
+    /// When the last notice was added.
     last: Instant,
     due: Option<Instant>,
 }
@@ -30,7 +30,7 @@ impl<T> Notices<T> {
         self.is_new = true;
     }
 
-    /// Another append has left for this peer.
+    /// Drops the notice for a peer, because an append with the same commit index has been sent to it.
     pub(super) fn supersede(&mut self, to: EngineId) {
         self.held.remove(&to);
         if self.held.is_empty() {

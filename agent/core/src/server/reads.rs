@@ -1,4 +1,4 @@
-//! Reads that wait for a quorum. The replica decides when to ask.
+//! Reads that wait for a quorum. The replica decides when to request a read index.
 
 use crate::effect::Ticket;
 use std::collections::BTreeMap;
@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub(super) struct Reads {
     pub(super) next_request_id: u64,
-    /// Waiting for the next read-index request.
+    /// Reads that wait for the next read-index request.
     pub(super) queued: Vec<Ticket>,
-    /// By request id, with the tick of the request. A request may never be answered: its tickets are then sent with a
-    /// later one.
+    /// Reads by the id of their read-index request, with the tick in which that was sent. If it gets no response, they
+    /// are queued for a later request.
     pub(super) in_flight: BTreeMap<u64, (u64, Vec<Ticket>)>,
 }
 
@@ -25,7 +25,7 @@ impl Reads {
         self.queued.extend(expired);
     }
 
-    /// The answer has the commit index at the time of its request, and so answers every earlier request too.
+    /// Takes the reads of this request and of all earlier ones, for which its read index is recent enough too.
     pub(super) fn complete(&mut self, request_id: u64) -> impl Iterator<Item = Ticket> {
         let later = self.in_flight.split_off(&request_id.saturating_add(1));
         std::mem::replace(&mut self.in_flight, later).into_values().flat_map(|(_, tickets)| tickets)

@@ -2,9 +2,9 @@
 //! a failed one a critical `serfHealth`, one that left has no node. Unlike in Consul, neither has a failed client agent
 //! whose gossip address a live member has taken.
 //!
-//! Without `GossipTrust::Full`, a member speaks only for the agent's node that has its ID, name and address. Those
-//! change by the agent's own registration, which needs a certificate and a token. Nodes that were registered by hand are
-//! then never touched.
+//! Without `GossipTrust::Full`, a member affects only the agent's node that has its ID, name and address. Those change
+//! by the agent's own registration, which needs a certificate and a token. Nodes that were registered by hand are then
+//! never touched.
 //!
 //! Unlike Consul, a node that gossip does not know is not removed at once: after all servers were restarted together,
 //! gossip knows no members yet. The node turns critical after a grace period, and is removed when a failed member would
@@ -42,12 +42,12 @@ use uuid::Uuid;
 const UNKNOWN_GRACE: Duration = Duration::from_secs(60);
 /// How long a node may be unknown to gossip before the brake counts it, which needs time to collect its contacts.
 const UNKNOWN_DOUBT: Duration = Duration::from_secs(50);
-/// How long a node must be unknown to gossip before the recorded time of its failure applies.
+/// Minimum time that a critical node must be unknown to gossip before it is removed, however long ago it failed.
 const DATED_GRACE: Duration = Duration::from_secs(600);
 /// Maximum number of removed nodes whose addresses are remembered.
 const REMOVED_MAX: usize = 16_384;
 
-/// What this leader has noticed, and since when. Not replicated: a new leader begins anew.
+/// The leader's state for making the catalog match gossip. Not replicated: a new leader starts afresh.
 #[derive(Debug, Default)]
 pub(crate) struct Reconciler {
     pub(super) trust: GossipTrust,
@@ -55,19 +55,19 @@ pub(crate) struct Reconciler {
     silence: SilenceDetector,
     pub(super) roster: Roster,
     worklist: Worklist,
-    /// Whether the last pass has left work.
+    /// Whether members or nodes were left to compare after the last pass.
     is_unfinished: bool,
-    /// The members for which the last pass has written. One step may need another, so the next pass compares them again.
+    /// The members for which the last pass has written. They may need a second write, so the next pass compares them.
     written: BTreeSet<Uuid>,
     /// The live members that have yet to register their nodes.
     unregistered: BTreeSet<Uuid>,
     /// Addresses of the nodes that gossip has removed, by folded name: gossip may not create them elsewhere.
     removed: BTreeMap<Arc<str>, String>,
-    /// The nodes of agents that gossip does not know, by folded name. Those without gossip only while they have failed.
+    /// The agents' nodes that gossip does not know, by folded name. Agents without gossip count only while failed.
     unknown: BTreeMap<Arc<str>, UnknownNode>,
-    /// The failed members that gossip has forgotten, while they have nodes. Followers note them too.
+    /// The failed members that gossip has reaped, but that still have nodes. Followers track them too.
     reaped: BTreeMap<Uuid, Member>,
-    /// The Unix time of the current pass.
+    /// The time of the current pass, in ms since 1970.
     pub(super) unix_ms: u64,
     /// The earliest time at which an unknown node is due.
     due: Option<Instant>,
@@ -76,7 +76,7 @@ pub(crate) struct Reconciler {
 #[derive(Clone, Copy, Debug)]
 struct UnknownNode {
     since: Instant,
-    /// When it turns critical or is removed; `None` while the brake spares it.
+    /// When the node turns critical or is removed; `None` while the mass-failure brake protects it.
     due: Option<Instant>,
 }
 
@@ -93,7 +93,7 @@ impl Reconciler {
         }
     }
 
-    /// Returns the member.
+    /// Removes a member from the roster, queues its node for comparison, and returns the member.
     pub(super) fn remove_member(&mut self, id: Uuid) -> Option<Member> {
         let member = self.roster.remove(id)?;
         self.brake.changed.remove(&id);
@@ -103,7 +103,7 @@ impl Reconciler {
         Some(member)
     }
 
-    /// Takes the folded names of nodes whose rows have changed.
+    /// Queues the nodes with these folded names for comparison, because their rows have changed.
     pub(super) fn note_nodes(&mut self, names: impl IntoIterator<Item = Arc<str>>) {
         for name in names {
             self.worklist.add_node(name);
@@ -114,12 +114,12 @@ impl Reconciler {
         !self.unregistered.is_empty()
     }
 
-    /// Has all members and nodes compared.
+    /// Queues all members and nodes for comparison.
     pub(super) fn start_sweep(&mut self, store: &Store) {
         self.worklist.start_sweep(&self.roster, store);
         let absent = self.roster.iter().filter(|member| member.status != MemberStatus::Alive);
         self.brake.changed.extend(absent.map(|member| member.id));
-        // A restore may have removed them.
+        // Forget unknown nodes that are no longer in the catalog, as after a restore.
         self.unknown.retain(|name, _| store.node(name).is_some());
     }
 
@@ -129,7 +129,7 @@ impl Reconciler {
         self.is_unfinished = false;
     }
 
-    /// The wall clock was set, so the grace periods of unknown nodes start again.
+    /// Restarts the grace periods of unknown nodes. Needed after the wall clock was set.
     pub(super) fn restart_grace_periods(&mut self) {
         for name in std::mem::take(&mut self.unknown).into_keys() {
             self.worklist.add_node(name);
@@ -178,7 +178,7 @@ impl Reconciler {
         }
         let mut nodes = store.node_by_id(member.id).into_iter().chain(store.node(&member.name));
         if !member.is_server() && nodes.any(|node| node.is_without_gossip()) {
-            // An agent that has returned to gossip removes the mark by its own registration.
+            // The node stays marked as being without gossip until the agent's own registration removes that mark.
             None
         } else if self.trust == GossipTrust::Full || member.id == me {
             live_member_write(member, store, &self.roster)
@@ -191,7 +191,7 @@ impl Reconciler {
     pub(super) fn note_reaped(&mut self, removed: Vec<Member>, store: &Store) {
         let failed = removed.into_iter().filter(|member| member.status == MemberStatus::Dead);
         self.reaped.extend(failed.map(|member| (member.id, member)));
-        // Anyone with the gossip key can displace a failed member by taking its name.
+        // Skip a member whose name is in use again: anyone with the gossip key can displace a failed one that way.
         self.reaped
             .retain(|id, member| self.roster.get(*id).is_none() && self.roster.named(&member.name).next().is_none());
         self.reaped.retain(|id, member| {
@@ -201,12 +201,12 @@ impl Reconciler {
         });
     }
 
-    /// When a critical node is removed that gossip has not known since then.
+    /// When to remove a critical node that gossip has not known since `since`.
     fn removal_time(&self, now: Instant, node: &Node, store: &Store, since: Instant, reap_after: Duration) -> Instant {
         if node.id.is_some_and(|id| self.reaped.contains_key(&id)) && !node.is_without_gossip() {
             return now;
         }
-        // Unlike `since`, the date survives elections and restarts.
+        // Count from the failure time in the catalog: unlike `since`, it survives elections and restarts.
         let failed_ms = store.status_since_ms(&node.name, SERF_HEALTH).unwrap_or(u64::MAX);
         let by_date = now + reap_after.saturating_sub(Duration::from_millis(self.unix_ms.saturating_sub(failed_ms)));
         by_date.clamp(since + DATED_GRACE.min(reap_after / 8), since + reap_after)
@@ -226,7 +226,7 @@ impl Reconciler {
         self.start_sweep(store);
     }
 
-    /// Returns whether the brake has changed a verdict.
+    /// Updates the mass-failure brake. Returns whether it has changed a verdict.
     pub(super) fn update_brake(&mut self, now: Instant, unix_ms: u64, store: &Store) -> bool {
         let overdue = self.unknown.iter().filter(|(_, node)| now.since(node.since) >= UNKNOWN_DOUBT);
         let unknown: Vec<Uuid> = overdue.filter_map(|(name, _)| store.node(name)?.id).collect();
@@ -234,7 +234,7 @@ impl Reconciler {
         self.add_rejudged(&rejudged)
     }
 
-    /// Returns whether the verdict on an agent without gossip has changed.
+    /// Updates the verdicts on agents without gossip. Returns whether any has changed.
     pub(super) fn update_silence(&mut self, report: &SilenceReport, store: &Store) -> bool {
         let rejudged = self.silence.update(report, store);
         self.add_rejudged(&rejudged)
@@ -284,7 +284,7 @@ impl Reconciler {
                 .any(|successor| successor.address == node.address && successor.modify_index > node.create_index)
     }
 
-    /// The write for a live member that may have nothing but the gossip key.
+    /// The write for a live member under limited `GossipTrust`: it may have no credential but the gossip key.
     fn untrusted_member_write(&mut self, member: &Member, store: &Store) -> Option<Command> {
         let by_name = store.node(&member.name);
         let by_id = store.node_by_id(member.id);
@@ -292,7 +292,7 @@ impl Reconciler {
         let is_renamed = by_id.is_some_and(|node| folded(&node.name) != folded(&member.name));
         let is_registered =
             !is_renamed && by_id.is_some_and(|node| has_address_of(node, member) && store.is_agent(node));
-        // Only confirmed servers have their tags here.
+        // `is_server` can be trusted: `Claims` has removed the tags of unconfirmed servers.
         let is_new = by_name.is_none() && by_id.is_none() && (member.is_server() || self.may_create(member));
         let replaces_server = self.trust == GossipTrust::NewNodes && member.is_server() && was_server && !is_renamed;
         if is_registered || is_new || replaces_server {
@@ -302,11 +302,11 @@ impl Reconciler {
         self.unregistered.insert(member.id);
         let former = by_id.filter(|node| is_renamed && store.is_agent(node));
         if let Some(node) = former.filter(|node| has_address_of(node, member)) {
-            // As if it had left: the agent's token may not cover its former name.
+            // Remove the node with the agent's former name, since the agent's own token may not cover that name.
             return Some(self.remove(node));
         }
 
-        // The catalog refuses the agent's registration while a passing node has its name or ID.
+        // Turn a stale node with the agent's name or ID critical: while it passes, the registration is refused.
         let predecessor =
             by_name.filter(|node| store.is_agent(node) && node.id.is_some_and(|id| !self.roster.is_live(id)));
         former.into_iter().chain(predecessor).find_map(|node| failure_write(store, &node.name))
@@ -345,7 +345,7 @@ impl Reconciler {
         }
     }
 
-    /// The write for the node with this folded name, if no member of gossip speaks for it.
+    /// The write for the node with this folded name, if it belongs to no member of gossip.
     fn node_write(&mut self, now: Instant, name: Arc<str>, store: &Store, reap_after: Duration) -> Option<Command> {
         let since = self.unknown.remove(&name).map_or(now, |node| node.since);
         let node = store.node(&name)?;

@@ -2,18 +2,18 @@
 
 use lictor_catalog::{Query, Store};
 
-/// The [work](lictor_catalog::Applied::work) of an entry that the limit on the log's size accounts for.
+/// The [work](lictor_catalog::Applied::work) per entry, in µs, that is ignored: the limit on the log's size covers it.
 const ORDINARY_WORK: usize = 32;
-/// Further work from which a snapshot is due.
+/// Estimated replay time in µs above which a snapshot is due.
 const WORK_MAX: usize = 150_000;
-/// The estimated bytes of a store that a snapshot writes for one unit of work.
+/// Estimated number of bytes that a snapshot writes per µs.
 const BYTES_PER_WORK: usize = 256;
 
-/// The work of a restart, beside that for the bytes of the log.
+/// The estimated time in µs that a restart needs to replay the expensive entries since the last snapshot.
 #[derive(Debug, Default)]
 pub(super) struct ReplayCost {
     work: usize,
-    /// The work of a snapshot, when it was last estimated.
+    /// The last estimate of the time that a snapshot takes, in µs.
     snapshot_work: usize,
 }
 
@@ -22,7 +22,7 @@ impl ReplayCost {
         self.work = self.work.saturating_add(work.saturating_sub(ORDINARY_WORK));
     }
 
-    /// A large store waits until the entries have cost about as much as its snapshot.
+    /// Whether replaying the entries would take longer than both `WORK_MAX` and a snapshot of `store`.
     pub(super) fn needs_snapshot(&mut self, store: &Store) -> bool {
         if self.work <= WORK_MAX.max(self.snapshot_work) {
             return false;

@@ -70,7 +70,7 @@ pub enum DivergenceError {
     Unreadable { index: Index, cause: lictor_catalog::command::Unreadable },
     #[error("the snapshot at index {0} was installed, but its catalog is not here: this is a bug of lictor. {REBUILD}")]
     NoState(Index),
-    /// Only the leader can tell that a log is an older copy. A [`Role`](super::role::Role) repairs that instead of stopping.
+    /// The log has lost acknowledged entries. A [`Role`](super::role::Role) repairs that instead of stopping.
     #[error(
         "the consensus log lost records that were synced: it ends at index {last}, this server had acknowledged index {told}"
     )]
@@ -107,7 +107,7 @@ pub struct Replica {
     admission: Admission,
     reads: Reads,
     clock: Option<LogClock>,
-    /// Log time has stood still, so the leader's next pass may have to correct the log's time of day.
+    /// Whether log time has resumed after a pause, so that the leader may have to correct the log's time of day.
     pub(super) has_clock_resumed: bool,
     /// The view that is published next.
     view: View,
@@ -127,7 +127,7 @@ pub struct Replica {
     status: Status,
     server_health: ServerHealthTracker,
     disk: DiskMonitor,
-    /// The engine takes its recovered log for durable, and would acknowledge it.
+    /// Whether outgoing messages are dropped, because they could acknowledge a recovered log that is not durable.
     is_muted: bool,
     pub(super) lateness: LatenessMonitor,
     deferred: Deferred,
@@ -139,9 +139,9 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// `store` is the state at the engine's snapshot. `rng`: the ids of read-index requests and writes must not repeat
-    /// across servers and restarts, or an answer to an earlier process, or an entry of another leader, would be taken
-    /// for this one's.
+    /// `store` is the state at the engine's snapshot. `rng` seeds the ids of read-index requests and writes, which must
+    /// not repeat across servers and restarts: a response to an earlier process, or an entry of another leader, would
+    /// be taken for this server's.
     pub(crate) fn new(
         engine: Box<dyn Engine + Send>,
         lease: Lease,
@@ -154,7 +154,7 @@ impl Replica {
         Self {
             engine,
             lease,
-            // The snapshot's own index: that of the store is the index of its last command, and may be lower.
+            // Use the snapshot's own index: that of the store is the index of its last command, and may be lower.
             snapshot_state: Some((status.applied, store.clone())),
             view: View { store: store.clone(), algorithm: Some(status.algorithm), heard: now, ..View::default() },
             store,
@@ -223,7 +223,7 @@ impl Replica {
         self.is_elected() && self.store.feature_level() < self.level_min
     }
 
-    /// Proposes the level that [`Self::awaits_level`] lacks, unless that is under way. Returns whether it has.
+    /// Proposes a rise to feature level `level`, unless an entry is still unapplied. Returns whether it was proposed.
     pub(super) fn propose_first_level(&mut self, level: u32) -> bool {
         let entry = Entry { time_ms: self.store.time_ms(), id: 0, command: Command::FeatureLevel(level) };
         !self.disk.has_failed()
@@ -254,7 +254,7 @@ impl Replica {
         }
     }
 
-    /// The voters whose node runs with another log store now.
+    /// The voters whose node now runs with a different log store, as after a wiped data directory.
     pub(super) fn replaced_voters(&self) -> Vec<EngineId> {
         let engine_of = |node| self.peers.get(node).filter(|peer| peer.alive)?.engine;
         let voters = self.status.members.voters.iter();
@@ -282,7 +282,7 @@ impl Replica {
             (Some(index), Some(state)) => {
                 self.received_states.insert(index, state);
             }
-            // Installing it without its state would leave the catalog as it was, behind a log that says otherwise.
+            // Drop a snapshot without its state: installing it would advance the log, and leave the catalog unchanged.
             (Some(index), None) => {
                 tracing::warn!("{from} sent the snapshot at index {index} without its state; it will be sent again");
                 return;
@@ -353,7 +353,7 @@ impl Replica {
         self.disk.fail();
     }
 
-    /// The log store has completed a write.
+    /// Sends the engine's messages again, because the log store has completed a write.
     pub(super) fn unmute(&mut self) {
         if std::mem::take(&mut self.is_muted) {
             self.needs_publish = true;
@@ -398,7 +398,7 @@ impl Replica {
         }
     }
 
-    /// Asks a quorum to confirm all queued reads. It also renews the lease, and so is useful without any.
+    /// Asks a quorum to confirm all queued reads. That also renews the lease, so it is useful even without reads.
     fn request_read_index(&mut self, now: Instant) {
         let request_id = self.reads.next_request_id;
         self.reads.next_request_id += 1;
@@ -487,7 +487,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Returns `true` when the engine has more to do.
+    /// Starts a compaction if one is due. Returns `true` if it did, so that the engine has more to do.
     fn begin_compaction(&mut self) -> bool {
         let applied = self.status.applied;
         let is_due = self.engine.needs_compaction() || self.replay_cost.needs_snapshot(&self.store);
@@ -500,7 +500,7 @@ impl Replica {
         true
     }
 
-    /// Reads that came while a request was under way are sent with the next one, as soon as the first is answered.
+    /// Requests a read index for the queued reads once no request is in flight. Returns `true` if it did.
     fn request_queued_reads(&mut self, now: Instant) -> bool {
         if self.reads.queued.is_empty() || !self.reads.in_flight.is_empty() {
             return false;
@@ -529,12 +529,12 @@ impl Replica {
             state = Some(store);
         }
 
-        // With every synced batch, since a store that is reopened after a full disk has forgotten it.
+        // Repeat `UseSegments` in every synced batch: a store that is reopened after a full disk has forgotten it.
         if ready.sync && self.store.feature_level() >= SEGMENTS_LEVEL {
             ready.store.push(Write::UseSegments);
         }
 
-        // Each heartbeat yields an empty batch, which must not pile up. A later batch reports it as stored.
+        // Each heartbeat yields an empty batch. Do not let those pile up: a later stored batch covers them.
         let empty = ready.store.is_empty() && !ready.sync && ready.then == 0;
         let is_stored = empty && self.disk.is_idle() && self.deferred.is_empty();
         let is_dropped = is_stored || (empty && self.disk.is_blocked());
@@ -586,7 +586,7 @@ impl Replica {
             let saved = self.snapshot_state.as_ref().filter(|(saved, _)| Some(*saved) == needed);
             let state = saved.map(|(_, store)| store.clone());
             if needed.is_some() && (state.is_none() || self.address(to).is_none()) {
-                // The engine waits for the result of every snapshot, and then sends a newer one.
+                // Report the snapshot as lost: the engine waits for the result of each, and then sends a newer one.
                 self.engine.peer(to, News::SnapshotLost);
                 continue;
             }
@@ -594,8 +594,8 @@ impl Replica {
         }
     }
 
-    /// The address of a log store, as gossip knows it: a server that is being added does not know the members yet, and
-    /// a node whose directory was emptied must not get the messages of its former store.
+    /// The RPC address of the server with this log store. It comes from gossip, since a server that is being added does
+    /// not know the members yet. A wiped node does not match, and so gets no messages for its former log store.
     pub(super) fn address(&self, peer: EngineId) -> Option<SocketAddr> {
         self.peers.values().find(|known| known.engine == Some(peer)).map(|known| known.rpc)
     }
@@ -644,7 +644,7 @@ impl Replica {
         }
     }
 
-    /// Another entry at a proposal's index means that the proposal is surely lost.
+    /// Responds to the write that was proposed at `index`. If another entry was applied there, the write is lost.
     fn answer_write(&mut self, index: Index, applied: Option<(u64, Outcome)>) {
         let Some((ticket, id)) = self.writes.remove(&index) else { return };
         let answer = match applied {
@@ -696,11 +696,11 @@ impl Replica {
         let caught_up = self.view.caught_up || self.is_elected() || self.catch_up.done;
         let lease_until = self.lease.until(&self.status);
 
-        // The engine names a silent leader until its election timeout, or for ever with a full disk. Requests must not
-        // wait for that one.
+        // Publish only a leader that was heard recently, so that requests do not wait for a silent one. The engine
+        // names it until its election timeout, or for ever with a full disk.
         let is_heard =
             |peer: &EngineId| self.status.leading || self.server_health.heard_within(*peer, OUTDATED_AFTER, now);
-        // Below the minimum level, only a leader of the previous release serves requests.
+        // Below the minimum feature level, publish only a leader of the previous release: no other serves requests.
         let is_waiting = self.status.leading || self.is_level_blocked;
         let is_serving = !caught_up || !is_waiting || self.store.feature_level() >= self.level_min;
         let leader = self.status.leader.filter(|peer| is_serving && is_heard(peer)).and_then(|peer| {
@@ -715,7 +715,7 @@ impl Replica {
             || leader != view.leader;
 
         if leading && !view.leading {
-            // Its first entry was committed just now.
+            // This leader's first entry was committed just now, so its state is current.
             view.heard = now;
             tracing::info!(epoch = self.status.epoch, "cluster leadership acquired");
         }
@@ -755,7 +755,7 @@ impl Replica {
                 let peer = self.peers.get(&member.node);
                 let leader = self.status.leader == Some(member.engine);
                 let alive = if leader { !self.disk.has_failed() } else { peer.is_some_and(|peer| peer.alive) };
-                // Gossip does not know a server that has been down since this one started.
+                // Fall back to the catalog: gossip does not know a server that has been down since this one started.
                 let name = peer.map(|peer| &peer.name).or_else(|| Some(&self.store.node_by_id(member.node)?.name));
                 Server {
                     id: member.node,

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// How long a server's state must last to be recorded, since most interruptions are brief.
 const STABLE_AFTER: Duration = Duration::from_secs(3);
-/// How often to look.
+/// Interval between two checks of the servers' states.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// What this leader has recorded, and since when each server has had its state. A new leader begins anew.
@@ -48,7 +48,7 @@ impl Reports {
         commands
     }
 
-    /// The command that records this leader could not be proposed, and has to be repeated.
+    /// Notes that the command that records this server as the leader could not be proposed, so that it is repeated.
     pub(crate) const fn lost(&mut self) {
         self.leads = false;
     }

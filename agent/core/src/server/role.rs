@@ -88,10 +88,10 @@ pub struct RoleConfig {
     pub rpc: SocketAddr,
     /// How many servers bootstrap together; 0: this one only joins.
     pub expect: u32,
-    /// What a cluster that this server bootstraps or joins must have chosen.
+    /// The consensus algorithm that a cluster must have chosen for this server to bootstrap or join it.
     pub algorithm: Algorithm,
     pub engine: Make,
-    /// The highest feature level that it offers. In the simulator, a lower one stands for an earlier release.
+    /// The highest feature level that this server supports. The simulator lowers it to imitate an earlier release.
     pub level: u32,
     pub consensus: consensus::Config,
     pub reap_after: Duration,
@@ -153,27 +153,27 @@ pub struct Role {
     cluster: Option<Uuid>,
     replica: Option<Replica>,
     verifier: Verifier,
-    /// The log store could not record its integrity at the start.
+    /// Whether the log's integrity must still be stored, because the log store was read-only at the start.
     is_integrity_unsaved: bool,
     history: History,
     bootstrap: Bootstrap,
     next_poll: Instant,
     bootstrap_wait: Option<BootstrapWait>,
-    /// Followers also track the members, so this outlasts `leadership`.
+    /// Makes the catalog match gossip. It is not part of `leadership`, because followers track the members too.
     reconciler: Reconciler,
-    /// Present if the last turn found this server to be the settled leader.
+    /// The state of a leader; present if this server led and could write in the last turn.
     leadership: Option<Leadership>,
-    /// The failed servers whose votes this leader has given to others in this turn.
+    /// The failed servers that this leader has replaced as voters in this turn.
     replaced_servers: Vec<NodeName>,
-    /// The members that announce a server, as gossip lists them, and those that `claims` still takes for one.
+    /// The members whose gossip tags claim that they are servers, and those that `claims` still lists as servers.
     claimants: BTreeMap<Uuid, Member>,
-    /// The same, filtered by `claims`, and the other members that are voters or learners.
+    /// The `claimants` as far as `claims` has confirmed them, and the other members that are voters or learners.
     servers: Vec<Member>,
-    /// The log stores of those that do not support the minimum feature level.
+    /// The log stores of the servers that do not support the required feature level.
     outdated: Vec<EngineId>,
     /// The voters and learners that have left, and that gossip no longer lists.
     pruned_peers: BTreeMap<Uuid, Member>,
-    /// `None` while gossip is fully trusted.
+    /// Confirms the servers' tags over the server port; `None` while gossip is fully trusted.
     claims: Option<Claims>,
     /// Whether a new server must show a credential to the leader.
     needs_admission: bool,
@@ -285,8 +285,8 @@ impl Role {
         }
     }
 
-    /// A message of the engine, from a peer of this cluster. Dropped while a recovery is being written, since the
-    /// recovery has given up its sender, and if the peer is outdated.
+    /// Handles a consensus message from a peer. It is dropped if the peer is outdated, or while a recovery, which has
+    /// removed all peers, is being written.
     pub(crate) fn envelope(
         &mut self,
         from: EngineId,
@@ -426,7 +426,7 @@ impl Role {
             } else if let Some(leadership) = &mut self.leadership {
                 leadership.next_sweep = now;
             }
-            // A client may have overwritten what gossip knows better, such as a node that has just left.
+            // Reconcile soon: a client may have overwritten what gossip knows better, such as a node that has left.
             let delay = if self.reconciler.awaits_registration() { REGISTRATION_DELAY } else { SHORT_PASS_INTERVAL };
             self.next_pass = self.next_pass.min(now + delay);
         }
@@ -480,7 +480,7 @@ impl Role {
             let failed = replica.disk_has_failed();
             return failed.then(|| Condition::new(ConditionKind::DiskFull, "the server cannot write its log"));
         }
-        // Bootstrap knows servers by their ids, and operators by their names.
+        // The reason names servers by their IDs; replace those with names for the operator.
         let servers = self.servers.iter().filter(|member| member.is_server());
         let reason = self.bootstrap_wait.as_ref()?.reason.clone();
         let reason = servers.fold(reason, |reason, server| reason.replace(&server.id.to_string(), &server.name));

@@ -1,4 +1,4 @@
-//! The members that a server believes, by ID, by name and by address.
+//! The members of gossip that a server trusts, indexed by ID, by name and by address.
 
 use lictor_catalog::model::folded;
 use lictor_gossip::Member;
@@ -10,7 +10,7 @@ use uuid::Uuid;
 #[derive(Debug, Default)]
 pub(super) struct Roster {
     members: BTreeMap<Uuid, Member>,
-    /// Case-folded, as the catalog compares them.
+    /// The members' names, case-folded as the catalog compares them.
     names: BTreeSet<(Arc<str>, Uuid)>,
     addresses: BTreeSet<(SocketAddr, Uuid)>,
     live_count: usize,
@@ -46,7 +46,7 @@ impl Roster {
         self.live_count
     }
 
-    /// Returns the member that had this ID.
+    /// Adds or replaces a member. Returns the previous one with this ID.
     pub(super) fn insert(&mut self, member: Member) -> Option<Member> {
         let previous = self.remove(member.id);
         self.live_count += usize::from(member.is_live());

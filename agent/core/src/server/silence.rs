@@ -20,15 +20,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// An overload makes failures take this many times as long. The counts do not stop, since it may never end.
+/// Factor by which silence counts more slowly while servers are overloaded. It still counts: an overload may never end.
 const OVERLOAD_FACTOR: u32 = 10;
 
-/// The observations of one leader. They are not replicated.
+/// Detects failed agents without gossip, from what this leader has observed. Not replicated.
 #[derive(Debug, Default)]
 pub(super) struct SilenceDetector {
-    /// By ID and creation, so that a node which is registered anew inherits no verdict.
+    /// The observations by node ID and creation index, so that a node that is registered anew inherits no verdict.
     nodes: BTreeMap<(Uuid, Index), Observation>,
-    /// How long the collections have followed each other without a gap. An overload slows this count too.
+    /// How long this leader has received reports without a gap. Like silence, it counts more slowly in an overload.
     observed: Duration,
     collected_at: Instant,
     last_restore: Option<u64>,
@@ -36,15 +36,15 @@ pub(super) struct SilenceDetector {
 
 #[derive(Clone, Copy, Debug)]
 struct Observation {
-    /// The time that has counted since the last contact.
+    /// How long the agent has counted as silent since its last contact.
     silence: Duration,
-    /// Whether a successor needs the count: the agent is silent, and its failure is not in the catalog.
+    /// Whether the agent is silent but not yet failed in the catalog, so that a new leader must inherit `silence`.
     is_suspect: bool,
     verdict: Verdict,
 }
 
 impl SilenceDetector {
-    /// Returns the agents whose verdict has changed.
+    /// Updates the verdicts from a report, and returns the agents whose verdict has changed.
     pub(super) fn update(&mut self, report: &SilenceReport, store: &Store) -> Vec<Uuid> {
         let now = report.collected_at;
         if self.last_restore != store.last_restore() {
@@ -70,10 +70,10 @@ impl SilenceDetector {
             let old_silence = old.map(|old| &old.silence).or_else(|| inherited.get(&id));
             let contact_age = contact.map_or(Duration::MAX, |contact| now.since(contact));
             let silence = old_silence.map_or(Duration::ZERO, |old| old.saturating_add(counted)).min(contact_age);
-            // An older contact, as from a server that was cut off, may be that of an agent which has died since.
+            // Only a recent contact proves life: an old one, as from a partitioned server, may predate a crash.
             let is_heard = contact_age <= REPORT_GAP_MAX;
             let exceeds = |limit| silence >= limit && silence.max(self.observed) >= limit + report.reconnection_delay;
-            // It may reach the servers from another address, while callers get the one that it has lost.
+            // An agent that has lost its advertised address fails, even if it reaches the servers from another one.
             let has_lost_address =
                 store.conditions_of(&node.name).any(|condition| condition.kind() == Some(ConditionKind::AddressLost));
             let verdict = if has_lost_address {

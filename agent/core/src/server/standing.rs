@@ -1,5 +1,5 @@
-//! Which servers count. Removal, promotion, `leave`, `remove-peer`, recovery, upgrades and the reports of health all ask
-//! here, so that they agree.
+//! Classifies servers by their state in gossip. Removal, promotion, `leave`, `remove-peer`, recovery, upgrades and the
+//! reports of health all use this, so that they agree.
 
 use super::tags::ServerTags;
 use lictor_consensus::Member as Voter;
@@ -22,7 +22,7 @@ pub enum Standing {
 }
 
 impl Standing {
-    /// `member` is the server's node, if gossip knows it.
+    /// The standing of a server whose node is `member`; pass `None` if gossip does not know the node.
     pub fn of_node(member: Option<&Member>) -> Self {
         let Some(member) = member else { return Self::Failed };
         match (member.status, ServerTags::of(member)) {
@@ -45,12 +45,12 @@ impl Standing {
         }
     }
 
-    /// Whether it counts towards a quorum.
+    /// Whether the server counts towards a quorum.
     pub(super) const fn is_alive(self) -> bool {
         matches!(self, Self::Alive | Self::Leaving)
     }
 
-    /// Whether it is alive, or has not been declared failed yet.
+    /// Whether the server is alive, or suspect but not declared failed yet.
     pub const fn is_running(self) -> bool {
         matches!(self, Self::Alive | Self::Leaving | Self::Suspect)
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use uuid::Uuid;
 
-/// The feature level that the operator has held.
+/// The tag with the feature level at which the operator has held an upgrade.
 pub(super) const HOLD_TAG: &str = "hold";
 
 /// A server, as its tags describe it.
@@ -16,13 +16,13 @@ pub(super) const HOLD_TAG: &str = "hold";
 pub struct ServerTags {
     pub datacenter: String,
     pub rpc: SocketAddr,
-    /// Absent while the server has not opened its log.
+    /// The ID of the server's log store; absent while it has not opened its log.
     pub engine: Option<EngineId>,
     /// The cluster it belongs to; absent while it has no state.
     pub cluster: Option<Uuid>,
-    /// 0: it does not bootstrap.
+    /// The server's `bootstrap_expect`; 0 if it does not bootstrap.
     pub expect: u32,
-    /// What it is configured with.
+    /// The consensus algorithm that the server is configured with.
     pub algorithm: Algorithm,
     /// The highest feature level that it supports.
     pub level: u32,
@@ -32,7 +32,7 @@ pub struct ServerTags {
     pub log_end: Option<LogEnd>,
 }
 
-/// The release of Consul that a member is compatible with; its `build` has a revision after it.
+/// The Consul version that a member is compatible with: its tag `build`, without the revision.
 pub fn version(member: &Member) -> &str {
     member.tags.get("build").map_or("", |build| build.split(':').next().unwrap_or_default())
 }

@@ -15,7 +15,7 @@ pub(crate) enum GossipTrust {
 }
 
 impl GossipTrust {
-    /// `verify_incoming` is passed separately because a reload changes it.
+    /// The trust that follows from the configuration. `verify_incoming` is separate because a reload changes it.
     pub(crate) const fn new(config: &Resolved, verify_incoming: bool) -> Self {
         // `auto_config` gives each agent a token for its node.
         let all_enrol = config.auto_config.authorization.is_some() && !config.tls.auto_encrypt.give;

@@ -23,7 +23,7 @@ use uuid::Uuid;
 
 /// Interval between two reports to each peer.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// The same while there is a leader, and no server reports a problem.
+/// Interval between two reports while there is a leader, and no server reports a problem.
 const STEADY_REPORT_INTERVAL: Duration = Duration::from_secs(2);
 /// A peer whose last report is older counts as absent.
 const ABSENT_AFTER: Duration = Duration::from_secs(3);
@@ -36,9 +36,9 @@ const PEERS_MAX: usize = 256;
 struct PeerState {
     report: ReplicaReport,
     received: Instant,
-    /// An index at which it has committed another entry.
+    /// An index at which the peer has committed a different entry than this server.
     conflict: Option<Index>,
-    /// The result of the last comparison of digests.
+    /// Whether the peer's digest equalled this server's at the last comparison; `None` before the first.
     agrees: Option<bool>,
 }
 
@@ -47,18 +47,18 @@ pub(super) struct Verifier {
     /// Changes with each start and each loss of entries. A peer echoes it to show that its report is more recent.
     nonce: u64,
     integrity: Integrity,
-    /// Present while the log is unconfirmed.
+    /// Present while the log may have lost acknowledged entries.
     loss: Option<Loss>,
     /// The last epoch in which this process has led, unless it has lost entries since.
     last_led_epoch: Option<u64>,
     peers: BTreeMap<EngineId, PeerState>,
-    /// Voters whose log is gone, so that waiting for them saves nothing.
+    /// Voters whose log store was replaced. Their old log is gone, so elections do not wait for them.
     replaced_voters: Vec<EngineId>,
     /// This server's latest digest.
     digest: Option<Digest>,
     schedule: Schedule,
     next_report: Instant,
-    /// When this server stops, once a majority has outvoted it.
+    /// When this server exits, after a majority has been found to have different data.
     exit_at: Option<Instant>,
 }
 

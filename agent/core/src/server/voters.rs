@@ -23,10 +23,10 @@ const LEARNER_GONE_AFTER: Duration = Duration::from_secs(60);
 
 /// How long a voter must have failed before it is removed: longer than a restart takes.
 const VOTER_GONE_AFTER: Duration = Duration::from_secs(15);
-/// Failures alone never leave fewer voters.
+/// Minimum number of voters that the removal of failed ones leaves.
 const VOTERS_MIN: usize = 3;
 
-/// What this leader has noticed about the servers, and since when. Not replicated.
+/// Plans the changes of voters and learners, from what this leader has observed. Not replicated.
 #[derive(Debug)]
 pub(crate) struct VoterPlanner {
     /// This leader, which hands over leadership rather than remove itself.
@@ -36,13 +36,13 @@ pub(crate) struct VoterPlanner {
     healthy_since: BTreeMap<EngineId, Instant>,
     /// Learners that are not alive. Every wiped data directory leaves one behind.
     gone_since: BTreeMap<EngineId, Instant>,
-    /// Voters that have failed, while there are voters to spare.
+    /// Since when each voter has failed. Tracked only while there are more voters than intended.
     failed_since: BTreeMap<EngineId, Instant>,
     /// Voters that are not removed as failed, whatever gossip says of them.
     exempt: BTreeSet<EngineId>,
     /// Whether a new server must first show a credential to this leader.
     needs_admission: bool,
-    /// The new servers that have done so.
+    /// The new servers that have shown a credential.
     admitted: BTreeSet<Voter>,
 }
 
@@ -86,7 +86,7 @@ impl VoterPlanner {
         self.admitted.insert(server);
     }
 
-    /// Whether a server is neither a member, nor may become one.
+    /// Whether a server is not a member yet, and must show a credential before it can become one.
     pub(super) fn awaits_admission(&self, server: &Voter, current: &Members) -> bool {
         self.needs_admission && current.node(server.engine).is_none() && !self.admitted.contains(server)
     }
@@ -95,7 +95,7 @@ impl VoterPlanner {
         self.exempt = voters;
     }
 
-    /// Whether the passing of time alone may remove a voter soon.
+    /// Whether a failed voter is waiting out `VOTER_GONE_AFTER` before its removal.
     pub(super) fn has_failed_voter(&self) -> bool {
         !self.failed_since.is_empty()
     }
@@ -114,7 +114,7 @@ impl VoterPlanner {
         let me = self.me;
         let is_retired = |server: &Voter| match Standing::of(server, gossip) {
             _ if server.node == me => false,
-            // It waits to hear of its removal, after which a leader sends it nothing. So it must follow first.
+            // Remove a leaving server only once it follows this leader, or it would never learn of its removal.
             Standing::Leaving => progress.matched.get(&server.engine).is_some_and(|matched| matched.0 > 0),
             standing => standing == Standing::Retired,
         };

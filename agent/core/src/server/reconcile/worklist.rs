@@ -7,15 +7,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// Maximum number of members, and of nodes, that begin one slice.
+/// Maximum number of members, and of nodes, that one slice takes from the queues, before related ones are added.
 const SLICE_MAX: usize = 256;
 
-/// Changes come first, and the sweep takes the room that they leave.
+/// The members and nodes that are still to be compared. Changed ones come first; the full sweep fills up each slice.
 #[derive(Debug, Default)]
 pub(super) struct Worklist {
-    /// Each with whether it is live, so that failures are written first.
+    /// The changed members, each with whether it is live, so that failed ones sort first.
     members: BTreeSet<(bool, Uuid)>,
-    /// By case-folded name.
+    /// The changed nodes, by case-folded name.
     nodes: BTreeSet<Arc<str>>,
     swept_members: Vec<Uuid>,
     swept_nodes: Vec<Arc<str>>,
@@ -33,7 +33,7 @@ impl Worklist {
         self.members.insert((member.is_live(), member.id));
     }
 
-    /// For an ID that gossip may not know.
+    /// Queues a member by its ID, which gossip may not know.
     pub(super) fn add_id(&mut self, id: Uuid) {
         self.members.insert((false, id));
     }
@@ -53,8 +53,8 @@ impl Worklist {
         self.members.is_empty() && self.nodes.is_empty() && self.swept_members.is_empty() && self.swept_nodes.is_empty()
     }
 
-    /// A change of a member concerns its node, and that of a node the members with its name or ID. A live member also
-    /// concerns the failed ones that had its address.
+    /// Takes the next members and nodes to compare. Each member brings in its node, and each node the members with its
+    /// name or ID. A live member also brings in the failed ones that had its address.
     pub(super) fn next_slice(&mut self, roster: &Roster, store: &Store) -> Slice {
         let members = std::iter::from_fn(|| self.members.pop_first()).take(SLICE_MAX);
         let mut members: BTreeSet<Uuid> = members.map(|(_, id)| id).collect();

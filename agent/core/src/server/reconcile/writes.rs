@@ -6,7 +6,7 @@ use lictor_catalog::model::{NodeName, SERF_HEALTH, SERVERS_SERVICE, Weights};
 use lictor_catalog::{Check, Command, Deregister, Node, Register, Service, Status, Store, Txn, TxnOp, TxnPut};
 use lictor_gossip::Member;
 
-/// In the metadata of each server's instance of `consul`.
+/// A metadata key that every server's instance of the service `consul` has.
 const RAFT_VERSION_META: &str = "raft_version";
 
 pub(in crate::server) fn serf_health(store: &Store, node: &NodeName) -> Option<Status> {
@@ -23,13 +23,13 @@ pub(super) fn recovery_write(store: &Store, node: &NodeName) -> Option<Command> 
     (serf_health(store, node) == Some(Status::Critical)).then(|| health_write(node, Status::Passing))
 }
 
-/// As a transaction, which does not bring back a node that was deregistered meanwhile.
+/// Sets a node's `serfHealth`. It uses a transaction, which does not recreate a node that was deregistered meanwhile.
 pub(super) fn health_write(node: &NodeName, status: Status) -> Command {
     let put = TxnPut::Check(Box::new(Check::serf_health(node, status)));
     Command::Txn(Txn { fence: None, ops: vec![TxnOp::Put(put, None)] })
 }
 
-/// The agent, or a successor with its name, may have registered the node meanwhile.
+/// Removes a node unless it has changed: the agent, or a successor with its name, may have registered it meanwhile.
 pub(super) fn conditional_removal(node: &Node) -> Command {
     let removal = TxnOp::Remove(Deregister::Node(node.name.clone()), Some(node.modify_index));
     Command::Txn(Txn { fence: None, ops: vec![removal] })
@@ -89,7 +89,7 @@ pub(super) fn live_member_write(member: &Member, store: &Store, roster: &Roster)
         .map(|node| TxnOp::Remove(Deregister::Node(node.name.clone()), Some(node.modify_index)))
         .collect();
 
-    // The agent's own registration may be ahead in the log, so neither write replaces a node that it has not seen.
+    // The agent's own registration may precede this write in the log, so never overwrite a node unconditionally.
     if ops.is_empty() && (node_fits || stored.is_none()) {
         let register = Register { node, skip_node_update: true, service, checks: vec![health] };
         return Some(Command::Register(Box::new(register)));
@@ -109,7 +109,7 @@ pub(super) fn former_server_write(store: &Store, node: &NodeName) -> Option<Comm
     was_server.then(|| Command::Deregister(Deregister::Service(node.clone(), SERVERS_SERVICE.into())))
 }
 
-/// Every server is an instance of the service `consul`, its name in DNS.
+/// The instance of the service `consul` that a server has, and by which DNS finds it. `None` for a client agent.
 fn consul_service(member: &Member) -> Option<Service> {
     let tags = ServerTags::of(member)?;
     let meta = [

@@ -10,20 +10,20 @@ use lictor_base::time::Instant;
 use lictor_catalog::{Command, Entry, Index, Outcome, RestoreCommand};
 use std::collections::VecDeque;
 
-/// Encoded bytes of waiting writes from which more are refused.
+/// Maximum total size in bytes of the queued writes; beyond it, further ones are refused.
 const QUEUED_MAX: usize = 16 << 20;
 /// Minimum size that is counted for a write, which bounds their number.
 const SIZE_MIN: usize = 4 << 10;
 
-/// The writes that wait for their turn.
+/// The queue of writes that may change config entries, which are checked and proposed one at a time.
 #[derive(Default)]
 pub(super) struct Admission {
-    /// Each with its size.
+    /// The queued writes, each with its size in bytes.
     queue: VecDeque<(Ticket, Command, usize)>,
     queued_bytes: usize,
-    /// The epoch and the index of the last one that was proposed.
+    /// The epoch and the index of the last write that was proposed from the queue.
     last: Option<(u64, Index)>,
-    /// The tick in which one was refused. A refusal takes work too, and has no commit to wait for.
+    /// The tick of the last refusal. At most one is refused per tick, since the check is costly too.
     refusal_tick: Option<u64>,
 }
 
@@ -63,7 +63,7 @@ impl Replica {
         }
     }
 
-    /// Gives the next waiting write its turn. Returns `true` when the engine has more to do.
+    /// Proposes the next queued write once the previous one is applied. Returns `true` if it did.
     pub(super) fn admit_next(&mut self, now: Instant) -> bool {
         if !self.settled() {
             self.answers.extend(self.admission.refuse_all(Unserved::NoLeader));

@@ -24,13 +24,13 @@ pub(super) struct CatchUp {
     epoch: u64,
     /// When the leader was last heard.
     pub(super) last_contact: Instant,
-    /// The leader was heard in this turn.
+    /// Whether the leader was heard in this turn.
     has_new_contact: bool,
     /// When the leader was heard, and the commit index that it had reported by then, until that is applied.
     behind: Option<(Instant, Index)>,
     /// The first read-index request to this leader, and when it was sent.
     pub(super) first: Option<(u64, Instant)>,
-    /// Once this is applied, it has caught up.
+    /// The leader's commit index from that request. Once it is applied, this server has caught up.
     pub(super) target: Option<Index>,
     pub(super) done: bool,
 }
@@ -71,14 +71,14 @@ impl Replica {
         }
         let request_id = self.reads.next_request_id;
         self.reads.next_request_id += 1;
-        // Any later answer will do as well: otherwise each answer of a slow leader would come too late.
+        // Keep the first request's id, so that any response counts. A slow leader would always miss the latest.
         if self.engine.read_index(request_id).is_ok() && self.catch_up.first.is_none() {
             self.catch_up.first = Some((request_id, now));
         }
     }
 
-    /// A server that has started asks without waiting for a tick, since it serves no reads if its leader fails first.
-    /// Returns `true` when the engine has more to do.
+    /// Requests the leader's commit index right after a start, without waiting for a tick: if the leader failed first,
+    /// this server could serve no reads. Returns `true` when the engine has more to do.
     pub(super) fn begin_catch_up(&mut self, now: Instant) -> bool {
         if self.view.caught_up || !self.status.settled || self.catch_up.first.is_some() {
             return false;

@@ -57,7 +57,7 @@ impl Replica {
         let deposed = !self.status.leading;
         self.failover.deposed = if deposed { self.failover.deposed.or(Some(now)) } else { None };
 
-        // Even in contact with the new leader: an idle log never reaches the index of a write that it has dropped.
+        // Time out even if the new leader is heard: an idle log may never reach the index of a dropped write.
         let waited = self.failover.deposed.map(|since| now.since(since).max(self.view.age(now)));
         let answer = if self.disk.is_overdue() || (deposed && self.disk.has_failed()) {
             Answer::DiskFailed

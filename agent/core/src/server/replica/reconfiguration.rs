@@ -11,7 +11,7 @@ use lictor_catalog::Index;
 use lictor_catalog::model::ConditionKind;
 use lictor_consensus::{EngineId, Member as Voter, Members, Refused};
 
-/// When a change was first wanted, and what was committed then.
+/// The start of a wait for the new voters' responses, and the commit index that their logs must reach.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct QuorumCheck {
     since: Instant,
@@ -50,7 +50,7 @@ impl Replica {
         Ok(self.change(target)?)
     }
 
-    /// Such a server still writes until its preallocated space is used up.
+    /// Whether a voter reports a full disk. It may still acknowledge writes until its preallocated space is used up.
     pub(in crate::server) fn reports_full_disk(&self, voter: &Voter) -> bool {
         let mut conditions =
             self.peers.get(&voter.node).into_iter().flat_map(|peer| self.store.conditions_of(&peer.name));

@@ -12,7 +12,7 @@ use lictor_consensus::Algorithm;
 /// Number of ticks between two read-index requests for the lease, the same as between heartbeats.
 const READ_INDEX_TICKS: u64 = 2;
 /// Number of ticks after which an unanswered read-index request counts as lost. Much longer than any round trip, since
-/// a later answer serves no read.
+/// a response that arrives after this timeout is wasted.
 const READ_INDEX_TIMEOUT_TICKS: u64 = 20;
 /// Number of ticks without a new entry after which a server is idle.
 const IDLE_TICKS: u64 = 4;
@@ -71,7 +71,7 @@ impl Replica {
         self.engine.tick();
         self.status = self.engine.status();
         if self.ticks.count.is_multiple_of(READ_INDEX_TICKS) {
-            // The view shows how long ago the leader was heard.
+            // Republish the view, since it shows how long ago the leader was heard.
             self.needs_publish = true;
             self.reads.requeue(self.ticks.count.saturating_sub(READ_INDEX_TIMEOUT_TICKS));
             if self.status.leading || !self.reads.queued.is_empty() {
@@ -81,7 +81,7 @@ impl Replica {
         }
     }
 
-    /// Decides at the end of a turn how long this server may sleep. With Paxos, every server sends on its own ticks.
+    /// Decides how many ticks this server may sleep through: none with Paxos, where all servers send on their ticks.
     pub(super) fn plan_sleep(&mut self) {
         if self.ticks.last_append.0 != self.status.last {
             self.ticks.last_append = (self.status.last, self.ticks.count);

@@ -32,8 +32,8 @@ impl Role {
         })
     }
 
-    /// A message about bootstrapping. Servers that lag are still answered after the start. Messages that arrive while
-    /// the cluster id is being written are dropped; they are repeated.
+    /// Handles a bootstrap message, even after the start, for servers that lag. While the cluster id is being written,
+    /// messages are dropped; their senders repeat them.
     pub(crate) fn bootstrap(&mut self, message: BootstrapMessage, now: Instant, effects: &mut Vec<Effect>) {
         let is_writing = self.recovering.is_some() || (self.cluster.is_some() && !self.bootstrap.has_joined());
         if is_writing || self.bootstrap_obstacle().is_some() {

@@ -27,10 +27,10 @@ impl Role {
         found.into_iter().map(|(kind, details)| Condition::new(kind, details.join("; "))).collect()
     }
 
-    /// The live servers that do not support the cluster's feature level.
+    /// The condition that lists the live servers that do not support the required feature level, if there are any.
     pub(crate) fn outdated_condition(&self) -> Option<Condition> {
         let level_min = self.config.level_min();
-        // A leader reports them for all servers.
+        // A follower leaves this report to its leader.
         if self.replica.as_ref().is_some_and(|replica| replica.serves() && !replica.settled()) {
             return None;
         }

@@ -7,7 +7,7 @@ use lictor_gossip::Member;
 use uuid::Uuid;
 
 impl Role {
-    /// To be called with the new list of servers, before it replaces the old one.
+    /// Warns of servers that have become incompatible. Must be called before `members` replaces `self.servers`.
     pub(super) fn warn_of_foreign_servers(&self, members: &[Member]) {
         let Some(ours) = self.cluster else { return };
         for member in members {
@@ -30,7 +30,7 @@ fn incompatibility(member: &Member, ours: Uuid) -> Option<String> {
     let Some(theirs) = tags.cluster else {
         return tags.algorithm.fits(ours).err().map(|mismatch| format!("is refused: {mismatch}"));
     };
-    // Of two generations of one cluster, the older was given up, and reports that itself.
+    // Do not warn of another generation of this cluster: the servers of the older one report that themselves.
     let related = theirs == ours || lineage::supersedes(theirs, ours) || lineage::supersedes(ours, theirs);
     (!related).then(|| {
         format!(

@@ -16,12 +16,12 @@ pub enum History {
     Peers,
     /// The remains of a log are in its data directory.
     Log,
-    /// The server was set up to form one cluster, and has had one.
+    /// The server was allowed to bootstrap only once, and has used that permit.
     PermitUsed,
 }
 
 impl Role {
-    /// To be called before the first turn.
+    /// Sets what is known of an earlier cluster. Must be called before the first turn.
     pub const fn set_history(&mut self, history: History) {
         self.history = history;
     }
@@ -32,7 +32,7 @@ impl Role {
         }
     }
 
-    /// Why this server takes no part in a bootstrap, whatever the live servers say.
+    /// Why this server must not take part in a bootstrap, regardless of the other servers; `None` if it may.
     pub(super) fn bootstrap_obstacle(&self) -> Option<String> {
         if self.config.expect == 0
             || self.cluster.is_some()
@@ -59,7 +59,7 @@ impl Role {
     }
 }
 
-/// Whether a member has failed with the log of a cluster.
+/// Whether a member is a failed server that belonged to a cluster.
 fn is_failed_server(member: &Member) -> bool {
     member.status == MemberStatus::Dead && ServerTags::of(member).is_some_and(|tags| tags.cluster.is_some())
 }

@@ -11,14 +11,14 @@ use lictor_consensus::store::Integrity;
 use lictor_consensus::{EngineId, Envelope, News, Write};
 
 impl Role {
-    /// Takes what the log store has found, before the first turn.
+    /// Sets the integrity that the log store found when it was opened. Must be called before the first turn.
     pub fn set_integrity(&mut self, integrity: Integrity) {
         if let Some(replica) = &self.replica {
             self.verifier.set_integrity(integrity, replica.status().epoch);
         }
     }
 
-    /// Before the first turn: the log store could only be read, so this server is silent until a write succeeds.
+    /// Before the first turn: mutes consensus messages until a write succeeds, as the log store was opened read-only.
     pub fn set_read_only(&mut self) {
         self.is_integrity_unsaved = self.replica.is_some();
         self.with_replica(Replica::mute);
@@ -64,8 +64,8 @@ impl Role {
         }
     }
 
-    /// Must run after the replica's turn, so that the entries that confirm a log reach the disk before the
-    /// confirmation.
+    /// Runs the verifier, and stores a change of the log's integrity. Must run after the replica's turn, so that the
+    /// entries that make a log intact reach the disk before the record that says so.
     pub(super) fn verify(&mut self, now: Instant, effects: &mut Vec<Effect>) -> Result<(), DivergenceError> {
         let (Some(replica), Some(cluster)) = (&mut self.replica, self.cluster) else { return Ok(()) };
         let before = self.verifier.integrity();
@@ -109,7 +109,7 @@ impl Role {
         self.verifier.integrity_of(server).is_some_and(Integrity::is_unconfirmed)
     }
 
-    /// Gossip does not know a server that has been down since this one started, but the catalog may.
+    /// The servers' names, joined by commas. The catalog supplies those that gossip does not know.
     fn names(&self, servers: impl IntoIterator<Item = EngineId>) -> String {
         let name = |engine: EngineId| {
             let replica = self.replica.as_ref()?;

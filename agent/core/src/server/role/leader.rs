@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 /// Pause between two slices of one pass.
 const SLICE_DELAY: Duration = Duration::from_millis(1);
-/// How far the time of day in the log may be off, in ms.
+/// Maximum difference in ms between the log's time of day and the leader's clock, before it is corrected.
 const CLOCK_SKEW_MAX_MS: u64 = 1_000;
 
 /// The state that ends when this server loses the lead.
@@ -122,12 +122,12 @@ impl Role {
         Some(SHORT_PASS_INTERVAL)
     }
 
-    /// Whether new servers need [`Self::admit_server`].
+    /// Sets whether new servers need [`Self::admit_server`] before they are added.
     pub(crate) const fn set_admission(&mut self, is_needed: bool) {
         self.needs_admission = is_needed;
     }
 
-    /// Returns `false` unless this server leads.
+    /// Allows a server that has presented a credential to be added. Returns `false` unless this server leads.
     pub(crate) fn admit_server(&mut self, server: Voter, now: Instant) -> bool {
         let Some(leadership) = &mut self.leadership else { return false };
         leadership.electorate.admit(server);
@@ -148,7 +148,7 @@ impl Role {
         members.map(|member| format!("{} at {}", member.name, member.address.ip())).collect()
     }
 
-    /// The members to mark as left, so that a server that an autoscaling group has replaced is no lasting trouble.
+    /// Takes the failed servers that were replaced as voters. They are to be marked as left, so no failure is reported.
     pub(crate) fn take_replaced_servers(&mut self) -> Vec<NodeName> {
         std::mem::take(&mut self.replaced_servers)
     }
@@ -192,7 +192,7 @@ impl Role {
     }
 }
 
-/// The failed member whose vote another server takes over. One that is only removed stays failed.
+/// The failed member whose vote another server takes over in `target`. `None` if a voter is merely removed.
 fn replaced_server(current: &Members, target: &Members, gossip: &[Member]) -> Option<NodeName> {
     let former = current.voters.iter().find(|voter| !target.is_voter(voter.engine))?;
     let member = gossip.iter().find(|member| member.id == former.node && member.status == MemberStatus::Dead)?;

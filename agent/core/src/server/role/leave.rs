@@ -10,8 +10,8 @@ use lictor_consensus::{EngineId, Member as Voter};
 
 impl Role {
     /// Prepares to leave: the tags announce it, leadership is handed over, and the leader removes this server from the
-    /// voters, so that the others keep a quorum. Returns `true` while that is worth waiting for. `offer`: offer
-    /// leadership now.
+    /// voters, so that the others keep a quorum. Returns `true` while that is worth waiting for. `offer`: whether to
+    /// try a leadership transfer now.
     pub(crate) fn waits_to_leave(&mut self, offer: bool, now: Instant, effects: &mut Vec<Effect>) -> bool {
         self.leaving = true;
         let needed = self.needs_removal();
@@ -19,13 +19,13 @@ impl Role {
         let Some(replica) = &mut self.replica else { return false };
         let may_offer = needed && offer && replica.status().leading;
         if may_offer && let Some(successor) = successor {
-            // Refused while a change runs; it is offered again.
+            // The transfer may be refused; the caller tries again.
             let _ = replica.transfer(successor, now, effects);
         }
         needed
     }
 
-    /// Whether this server has a vote that it should give up first, for the sake of voters or learners that stay.
+    /// Whether this server must be removed from the voters before it leaves, because other servers stay.
     pub(crate) fn needs_removal(&self) -> bool {
         let Some(replica) = &self.replica else { return false };
         let status = replica.status();
@@ -53,7 +53,7 @@ impl Role {
         }
         let others = self.other_voters();
         let alive = count_alive(&others, &self.servers);
-        // The leader removes the retired ones together with this server.
+        // Do not count retired voters: the leader removes them together with this server.
         let voters = others.iter().filter(|voter| self.standing(voter) != Standing::Retired).count();
         if voters > 0 && keeps_quorum(alive + 1, others.len() + 1) && !keeps_quorum(alive, voters) {
             return Some(OperationError::NeededForQuorum { alive, voters });
@@ -65,8 +65,8 @@ impl Role {
         self.leaving = false;
     }
 
-    /// The other live voter with the longest log, as far as the leader knows. Gossip takes seconds to notice
-    /// a failure, so those that respond and have room come first.
+    /// The best voter to transfer leadership to: the live one with the longest log. Gossip takes seconds to notice a
+    /// failure, so voters that respond and have free disk space come first.
     pub(super) fn successor(&self, now: Instant) -> Option<EngineId> {
         let replica = self.replica.as_ref()?;
         let status = replica.status();

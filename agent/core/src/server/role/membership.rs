@@ -1,4 +1,4 @@
-//! The members that a server works with: those of gossip, as far as it believes them.
+//! The members that a server works with: those of gossip, as far as it trusts or has confirmed them.
 
 use super::Role;
 use crate::contacts::{SilenceReport, Suspects};
@@ -42,7 +42,7 @@ impl Role {
         &self.reconciler.roster
     }
 
-    /// Decides anew which of the claimants are servers.
+    /// Recomputes `servers` from the members that claim to be servers, and updates all that depends on it.
     pub(crate) fn update_servers(&mut self, now: Instant) {
         let mut claimants = Vec::from_iter(self.claimants.values().cloned());
         claimants.sort_by(|a, b| a.name.cmp(&b.name));
@@ -78,7 +78,8 @@ impl Role {
         self.replica.iter().flat_map(|replica| replica.status().members.all())
     }
 
-    /// Takes a member that gossip no longer lists, before [`Self::change_members`]. A voter that has left must not count as failed.
+    /// Remembers a reaped voter or learner that had left, so that it does not count as failed. Must precede
+    /// [`Self::change_members`].
     pub(crate) fn note_reaped(&mut self, member: &Member) {
         let peers: Vec<Uuid> = self.peers().map(|peer| peer.node).collect();
         if member.status == MemberStatus::Left {
@@ -96,7 +97,7 @@ impl Role {
             .collect()
     }
 
-    /// The log may have changed the voters.
+    /// Updates `servers` if the log has added a voter or learner that is missing there.
     pub(super) fn add_missing_peers(&mut self, now: Instant) {
         if !self.missing_peers().is_empty() {
             self.update_servers(now);
@@ -115,7 +116,7 @@ impl Role {
         if self.leadership.is_some() { self.reconciler.brake.doubted() } else { Vec::new() }
     }
 
-    /// Returns `None` unless this server leads.
+    /// Updates the verdicts on agents without gossip, and returns the suspects; `None` unless this server leads.
     pub(crate) fn report_silence(&mut self, report: &SilenceReport, now: Instant) -> Option<Suspects> {
         self.leadership.as_ref()?;
         let replica = self.replica.as_ref()?;
@@ -137,7 +138,7 @@ impl Role {
         if self.leadership.is_some() { self.reconciler.brake.condition() } else { None }
     }
 
-    /// Takes effect with the next [`Self::update_servers`].
+    /// Sets how far gossip is trusted. Takes effect with the next [`Self::update_servers`].
     pub(crate) fn set_trust(&mut self, trust: GossipTrust) {
         self.reconciler.trust = trust;
         if let Some(leadership) = &mut self.leadership {
@@ -154,7 +155,7 @@ impl Role {
         self.claims.is_none()
     }
 
-    /// The server port has confirmed the claim of a member.
+    /// Accepts a member's claim that the server port has confirmed, unless the log store belongs to another node.
     pub(crate) fn confirm(&mut self, claim: ServerClaim, now: Instant) {
         let owner = self.replica.as_ref().and_then(|replica| replica.status().members.node(claim.engine));
         let Some(claims) = &mut self.claims else { return };

@@ -27,7 +27,7 @@ pub(super) struct Operation {
     goal: Goal,
     deadline: Instant,
     next_try: Instant,
-    /// The engine accepted it: it may still happen if this server no longer leads.
+    /// Whether the engine has accepted the change, which may then take effect even if this server no longer leads.
     proposed: bool,
     /// The response if the deadline passes.
     timeout_error: OperationError,
@@ -188,7 +188,7 @@ impl Role {
         let Some(replica) = &mut self.replica else { return };
         if let Some(successor) = offered {
             operation.next_try = now + TRANSFER_INTERVAL;
-            // Refused while another change runs; it is offered again.
+            // The transfer may be refused; it is tried again at `next_try`.
             let _ = replica.transfer(successor, now, effects);
         } else if let Goal::Remove(node) = operation.goal {
             let mut target = replica.status().members.clone();
@@ -201,7 +201,7 @@ impl Role {
                     operation.next_try = operation.deadline;
                 }
                 Err(ReconfigurationError::NoQuorum { mut responsive }) => {
-                    // A check that has just restarted has no responses yet.
+                    // Report the highest count so far: a quorum check that has just restarted has no responses yet.
                     if let OperationError::UnresponsiveVoters { responsive: before, .. } = earlier {
                         responsive = responsive.max(before);
                     }

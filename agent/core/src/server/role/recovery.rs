@@ -24,7 +24,7 @@ use lictor_consensus::{Algorithm, LogEnd, Member as Voter, Members, Write};
 use lictor_gossip::{Member, MemberStatus};
 use std::time::Duration;
 
-/// How long a server must have been without a leader before it reports that, or can count as given up.
+/// How long a server must have been without a leader before it logs that, or stops because of a recovery elsewhere.
 const LEADERLESS_AFTER: Duration = Duration::from_secs(10);
 
 /// A time without a leader.
@@ -48,8 +48,8 @@ impl Role {
         (status.leader.is_none() && !status.leading).then_some(status.end)
     }
 
-    /// The reason to stop when a living server belongs to a later generation of this cluster: this server was given up.
-    /// A cluster that still has its leader goes on all the same: then the recovery was the mistake.
+    /// The reason to stop, if a live server belongs to a later generation: the cluster was recovered without this
+    /// server. A server that still has a leader keeps running, since the recovery was then a mistake.
     pub(crate) fn given_up(&self, now: Instant) -> Option<String> {
         let ours = self.cluster?;
         if self.last_led_at.is_some_and(|last_led_at| now.since(last_led_at) < LEADERLESS_AFTER) {
@@ -68,7 +68,7 @@ impl Role {
         ))
     }
 
-    /// Whether a voter may take part in an election, so that it must not be given up.
+    /// Whether a voter may still take part in an election, so that a recovery must not treat it as lost.
     fn is_voter_alive(&self, voter: &Voter) -> bool {
         let standing = self.standing(voter);
         voter.engine == self.engine || standing.is_alive() || standing == Standing::Unconfirmed
@@ -98,7 +98,8 @@ impl Role {
         }
 
         let (living, lost): (Vec<Voter>, Vec<Voter>) = voters.iter().partition(|voter| self.is_voter_alive(voter));
-        // An unconfirmed log waits for all voters, and conflicting logs do not vote for each other.
+        // Count the voters that can still elect. One whose log may have lost its end needs all voters, and only servers
+        // whose logs do not conflict vote for each other.
         let able = living.iter().filter(|voter| lost.is_empty() || !self.is_unconfirmed(voter.engine));
         let (conflicting, alike): (Vec<&Voter>, Vec<_>) =
             able.partition(|voter| self.verifier.conflicts_with(voter.engine));
@@ -160,7 +161,7 @@ impl Role {
         let members = Members { voters: vec![me], learners: Vec::new() };
         let (claim, mut store) = old.claim(&members).ok_or(ClusterRecoveryError::Busy)?;
         for (index, command) in &claim.commands {
-            // What this release cannot read was written by another one, and cannot be kept.
+            // An entry that this release cannot decode was written by another release, and prevents the recovery.
             let entry = Entry::decode(command).map_err(|_unreadable| ClusterRecoveryError::Busy)?;
             store.apply(*index, &entry);
         }
@@ -177,8 +178,8 @@ impl Role {
         ];
         effects.push(WriteKind::Recovery.persist(writes, Some(store.clone())));
 
-        // There is no replica until that is on the disk: reports of the old engine's last batches come before, and are
-        // ignored.
+        // Run without a replica until the recovery is on disk, so that the `Stored` events of the old engine's last
+        // batches, which arrive first, are ignored.
         if let Some(mut old) = self.replica.take() {
             old.abandon(effects);
         }
@@ -201,7 +202,7 @@ impl Role {
         Ok(())
     }
 
-    /// The recovered state is on the disk: this server leads from here.
+    /// Starts the new replica, with this server as the only voter, once the recovered state is on disk.
     pub(super) fn recovered(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         let Some(PendingRecovery { ticket, prospect, recovered_log, store }) = self.recovering.take() else { return };
         let Some(cluster) = self.cluster else { return };

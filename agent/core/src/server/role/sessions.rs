@@ -20,8 +20,8 @@ impl Role {
         }
     }
 
-    /// Ends expired sessions and retentions, and continues a restore. Deadlines are in log time, which stands still while no leader
-    /// can write, so that a session never gets less than its TTL.
+    /// Ends expired sessions and retentions of instances, and continues a restore. Deadlines are in log time, which
+    /// stands still while no leader can write, so that a session never gets less than its TTL.
     pub(super) fn expire_sessions(&mut self, now: Instant, effects: &mut Vec<Effect>) -> Result<(), DivergenceError> {
         let (Some(replica), Some(leadership)) = (&mut self.replica, &mut self.leadership) else { return Ok(()) };
         if replica.status().applied < leadership.last_expiry {
@@ -35,7 +35,7 @@ impl Role {
             return Ok(());
         }
         for command in due {
-            // A session whose end is refused now is found again.
+            // If the proposal fails, a later turn finds the expired session again.
             let Ok((index, _)) = replica.propose(command, now) else { break };
             leadership.last_expiry = index;
         }

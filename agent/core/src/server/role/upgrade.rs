@@ -24,16 +24,16 @@ const DELAY: Duration = Duration::from_secs(24 * 3600);
 
 #[derive(Debug, Default)]
 pub(super) struct Upgrade {
-    /// The level that is held.
+    /// The feature level at which the operator has held the upgrade, if any.
     hold: Option<u32>,
     /// The value of `hold` on disk.
     stored_hold: Option<u32>,
-    /// A delayed level that every server supports, and since when.
+    /// A higher feature level that every server supports, and since when.
     offer: Option<(u32, Instant)>,
 }
 
 impl Role {
-    /// Takes the hold that the last run has stored, before the first turn.
+    /// Restores the held feature level that the last run has stored. Must be called before the first turn.
     pub fn set_hold(&mut self, level: Option<u32>) {
         self.upgrade.hold = level;
         self.upgrade.stored_hold = level;
@@ -62,7 +62,7 @@ impl Role {
         self.replica.as_ref().map_or(0, |replica| replica.store().feature_level())
     }
 
-    /// The level above which a rise is delayed, unless this release has none.
+    /// The feature level that a hold would keep; `None` if it is already this release's highest.
     fn level_to_hold(&self) -> Option<u32> {
         Some(self.needed_level()).filter(|level| *level < FEATURE_LEVEL)
     }
@@ -71,7 +71,7 @@ impl Role {
         self.upgrade.hold = self.level_to_hold();
     }
 
-    /// Whether every live server that could raise the level has stored this one's hold.
+    /// Whether every live server that could raise the feature level has stored this server's hold.
     pub(super) fn is_hold_shared(&self) -> bool {
         let Some(hold) = self.upgrade.hold else { return true };
         let can_raise = |member: &&Member| ServerTags::of(member).is_some_and(|tags| tags.level > hold);
@@ -79,7 +79,7 @@ impl Role {
         servers.all(|server| hold_of(server) == Some(hold))
     }
 
-    /// Ends a hold whose level has risen, and stores a changed one.
+    /// Ends the hold if the feature level has risen above it, and persists any change of the hold.
     pub(super) fn store_hold(&mut self, effects: &mut Vec<Effect>) {
         let level = self.feature_level();
         let Upgrade { hold, stored_hold, .. } = &mut self.upgrade;
@@ -89,7 +89,7 @@ impl Role {
         }
     }
 
-    /// Notes what the other servers hold and support.
+    /// Adopts another server's hold, and tracks the highest feature level that all servers support.
     pub(super) fn watch_upgrade(&mut self, now: Instant) {
         let Some(current) = self.level_to_hold() else {
             self.upgrade.offer = None;
@@ -105,7 +105,7 @@ impl Role {
         }
     }
 
-    /// The voters and learners, and the live servers that are about to be added.
+    /// The feature level that each voter, learner and other running server supports.
     pub(super) fn server_levels(&self) -> Vec<ServerLevel> {
         let peers = self.peers().map(|peer| peer.node);
         let live = self.servers.iter().filter(|member| Standing::of_node(Some(member)).is_running());
@@ -126,7 +126,7 @@ impl Role {
         servers
     }
 
-    /// The delayed level that will be reached, and when. A new cluster needs no downgrade, and does not wait.
+    /// The next feature level, and when the cluster rises to it. A new cluster needs no downgrade, and does not wait.
     fn next_rise(&self) -> Option<(u32, Instant)> {
         let (level, since) = self.upgrade.offer?;
         match self.feature_level() {
@@ -136,20 +136,20 @@ impl Role {
         }
     }
 
-    /// The delayed level that the leader raises the cluster to now.
+    /// The feature level to which the leader should raise the cluster now, if any.
     pub(super) fn due_level(&mut self, now: Instant) -> Option<u32> {
         self.watch_upgrade(now);
         let (level, due) = self.next_rise()?;
         (now >= due).then_some(level)
     }
 
-    /// The work of a leader below the minimum level, which returns whether it has proposed that level. It waits while an
+    /// On a leader below the minimum feature level: proposes a rise, and returns whether it did. It waits while an
     /// outdated voter or learner runs, so that a mistaken upgrade can be undone.
     pub(super) fn raise_to_minimum(&mut self, now: Instant) -> bool {
         if self.feature_level() >= self.config.level_min() {
             return false;
         }
-        // The server port may not have confirmed its tags yet.
+        // Look at `claimants`, not `servers`: the server port may not have confirmed an outdated server's tags yet.
         let is_outdated = |member: &Member| {
             let offered = ServerTags::of(member).map(|tags| tags.level);
             Standing::of_node(Some(member)).is_running() && offered.is_some_and(|level| level < self.config.level_min())

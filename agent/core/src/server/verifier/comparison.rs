@@ -20,15 +20,15 @@ use std::time::Duration;
 
 /// Interval between two digests of a catalog that changes.
 const DIGEST_INTERVAL: Duration = Duration::from_secs(60);
-/// Shortest interval while a peer was not compared since its start. It doubles with each attempt.
+/// Initial interval between digests while a peer has not been compared since its start. It doubles with each attempt.
 const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 
 /// When digests are taken.
 #[derive(Default)]
 pub(super) struct Schedule {
-    /// The log time of the last one that was requested.
+    /// The log time in ms of the last digest that was requested.
     pub(super) time_ms: Option<u64>,
-    /// When this server last requested one as the leader.
+    /// When this server last requested a digest as the leader.
     requested: Option<Instant>,
     retries: u32,
 }
@@ -86,14 +86,14 @@ impl Verifier {
         }
     }
 
-    /// Only the server that is ahead can see a conflict, and reports it to the other.
+    /// An index at which the sender committed a different entry. Only the server ahead sees it, and tells the other.
     pub(super) fn find_conflict(&self, report: &ReplicaReport, replica: &Replica) -> Option<Index> {
         let differs = |(index, theirs): &(Index, u32)| replica.fingerprint(*index).is_some_and(|own| own != *theirs);
         let reported = if report.echo == Some(self.nonce) { report.conflict } else { None };
         report.committed.filter(differs).map(|(index, _)| index).or(reported)
     }
 
-    /// Whether the logs of this server and of another must be kept apart.
+    /// Whether this server and `other` must ignore each other, because their logs conflict or one has diverged.
     pub(in crate::server) fn conflicts_with(&self, other: EngineId) -> bool {
         let conflicts = |peer: &PeerState| peer.conflict.is_some() || peer.report.integrity == Integrity::Diverged;
         other != self.own_id && (self.integrity == Integrity::Diverged || self.peers.get(&other).is_some_and(conflicts))

@@ -18,7 +18,7 @@ use lictor_consensus::{EngineId, LogEnd, Status};
 /// A possible loss of entries from the end of the log.
 #[derive(Clone, Copy)]
 pub(super) struct Loss {
-    /// No entry of a later epoch was lost.
+    /// The latest epoch from which entries may have been lost.
     epoch: u64,
     /// The lowest bound found so far; see the module documentation.
     bound: Option<LogEnd>,
@@ -31,14 +31,14 @@ impl Loss {
 }
 
 impl Verifier {
-    /// Whether to exchange election messages with a peer. After a loss, only with the leader or a peer that reaches the bound.
+    /// Whether to exchange election messages with a peer. After a loss, it must lead, or its log must reach `bound`.
     pub(super) fn may_elect_with(&self, peer: EngineId, status: &Status) -> bool {
         let Some(loss) = self.loss else { return true };
         let end = self.peers.get(&peer).map(|peer| peer.report.end);
         status.leader == Some(peer) || (loss.bound.is_some() && end >= loss.bound)
     }
 
-    /// Looks for a bound, and confirms the log once it reaches that.
+    /// After a possible loss: updates `Loss::bound`, and marks the log as intact once it reaches that bound.
     pub(super) fn confirm(&mut self, status: &Status, now: Instant) -> Result<(), DivergenceError> {
         let Some(mut loss) = self.loss else { return Ok(()) };
         // After a start, the members are known only once the log is replayed.
