@@ -1,5 +1,5 @@
-//! Limits the share of one core that lists of members take, so that a server goes on with its other work while a fleet
-//! joins. The work is estimated from the size of a list, and corrected by when its job ends or the next timer runs.
+//! Limits the CPU time spent on member lists, so that a server goes on with its other work while many agents join. The
+//! time is estimated from the size of a list, and corrected by when its job ends or the next timer runs.
 
 use super::core::Gossip;
 use super::timers::Task;
@@ -7,37 +7,37 @@ use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use std::time::Duration;
 
-/// A list of up to this many members is sent to every agent that asks.
+/// Maximum number of members in a short list, which is exempt from the budget and sent on every request.
 pub(super) const SHORT_LIST_ROWS: usize = 64;
-/// About the encoded size of such a list.
+/// Approximate encoded size of a list of `SHORT_LIST_ROWS` members.
 pub(super) const SHORT_LIST_BYTES: usize = SHORT_LIST_ROWS * ROW_BYTES;
-/// The usual size of a member with its tags.
+/// Typical encoded size of a member with its tags.
 pub(super) const ROW_BYTES: usize = 256;
-/// The work of building and encoding a list, and of decoding and merging one, for each byte.
+/// Estimated CPU time per byte to build and encode a list, and to decode and merge one.
 const SENDING_COST: Duration = Duration::from_nanos(3);
 const RECEIVING_COST: Duration = Duration::from_nanos(20);
-/// Lists take one part in this many of the time.
+/// Member lists may use `1 / SHARE` of one core.
 const SHARE: u32 = 4;
-/// This much work may be done without a pause.
+/// CPU time that member lists may use at once, before further ones are deferred.
 const BURST: Duration = Duration::from_millis(10);
-/// Maximum number of jobs from which no further list is begun.
+/// Maximum number of lists in progress on other threads; further ones are deferred.
 const JOBS_MAX: usize = 2;
-/// Shorter work cannot be measured by a timer.
+/// Shortest estimated work whose real duration is measured. A timer is too coarse for less.
 const MEASURED_MIN: Duration = Duration::from_millis(2);
-/// A timer that is later than this shows that the process was paused.
+/// Upper limit for a measured duration. A longer one means that the process was paused.
 const MEASURED_MAX: Duration = Duration::from_millis(250);
-/// The longest delay that is named or obeyed.
+/// Maximum retry-after delay that this agent gives to a joiner, or honours as one.
 pub(super) const DELAY_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
 pub(super) struct ListBudget {
-    /// When the work so far is within its share again.
+    /// When the CPU time used so far will be within the budget again.
     balanced_at: Instant,
-    /// The latest time at which a joiner was told to return.
+    /// When the last deferred joiner will have been served.
     reserved_until: Instant,
-    /// Requests that were deferred since the host last asked.
+    /// Number of requests that were deferred since the last `take_deferred_count`.
     deferred: u64,
-    /// Jobs that the host has not finished.
+    /// Number of `ListJob`s that the host has not finished.
     jobs: usize,
 }
 
@@ -61,14 +61,14 @@ impl ListBudget {
         is_deferred
     }
 
-    /// How long the joiners that already wait will take.
+    /// The time until the budget has recovered, and all deferred joiners have been served.
     pub(super) fn backlog(&self, now: Instant) -> Duration {
         self.balanced_at.max(self.reserved_until).since(now)
     }
 
-    /// The delay for a joiner that waits for a list of `rows` members. Joiners return one after another.
+    /// Reserves the next free time to send a list of `rows` members to a joiner. Returns its retry-after delay.
     pub(super) fn reserve(&mut self, now: Instant, rows: usize, rng: &mut Rng) -> Duration {
-        // While jobs run, the time alone may show no backlog.
+        // Wait at least `BURST`: if running jobs caused the deferral, the backlog may be zero.
         let delay = self.backlog(now).max(BURST);
         if delay >= DELAY_MAX {
             return DELAY_MAX - rng.span(DELAY_MAX / 2);
@@ -77,7 +77,7 @@ impl ListBudget {
         delay
     }
 
-    /// The work that began at `start` has ended by `now`.
+    /// Charges the measured duration of the work from `start` to `now`, if that exceeds what was estimated.
     pub(super) fn measure(&mut self, start: Instant, now: Instant) {
         self.balanced_at = self.balanced_at.max(start + now.since(start).min(MEASURED_MAX) * SHARE);
     }
@@ -88,7 +88,7 @@ fn work(cost: Duration, bytes: usize) -> Duration {
 }
 
 impl Gossip {
-    /// How many requests for the list of members were told to wait since the last call.
+    /// The number of requests for the member list that were deferred since the last call.
     pub fn take_deferred_count(&mut self) -> u64 {
         std::mem::take(&mut self.budget.deferred)
     }
@@ -102,7 +102,7 @@ impl Gossip {
         self.has_long_list() && self.budget.defers(now)
     }
 
-    /// Only a list is this long, and even to refuse it would take decoding it.
+    /// Whether a request must wait, judged by its size: only a member list is long, and decoding it is the costly part.
     pub(super) fn defers_request(&mut self, now: Instant, body: &[u8]) -> bool {
         body.len() > SHORT_LIST_BYTES && self.budget.defers(now)
     }

@@ -15,7 +15,7 @@ const PINGS: u32 = 3;
 const PING_PERIOD: Duration = Duration::from_millis(330);
 pub(super) const CHECK_TIME: Duration = PING_PERIOD.saturating_mul(PINGS);
 const CHECKS_MAX: usize = 64;
-/// How many members each agent checks in a sweep, and the probe periods until its next.
+/// How many members each agent checks in a sweep, and the minimum number of probe periods between two sweeps.
 const SWEEP_MEMBERS: usize = 2;
 const SWEEP_PERIODS: u32 = 30;
 
@@ -47,7 +47,7 @@ pub(super) struct Check {
 }
 
 impl Gossip {
-    /// False when too many checks are running. A check that is already running is not started twice.
+    /// Starts a liveness check, unless the same one is running. Returns `false` if too many checks are running.
     pub(super) fn start_check(&mut self, now: Instant, target: Identity, purpose: CheckPurpose) -> bool {
         if self.checks.values().any(|check| check.target == target && check.purpose == purpose) {
             return true;
@@ -107,7 +107,7 @@ impl Gossip {
         }
     }
 
-    /// Another member has reached `identity` for this agent.
+    /// Ends the sweep's check of `identity`, which another member has reached on this agent's behalf.
     pub(super) fn on_indirect_ack(&mut self, identity: Identity) {
         self.checks.retain(|_, check| (check.purpose, check.target) != (CheckPurpose::Sweep, identity));
     }
@@ -129,7 +129,7 @@ impl Gossip {
         match (purpose, is_alive) {
             (CheckPurpose::Confirm(_) | CheckPurpose::Exited(_) | CheckPurpose::Sweep, true)
             | (CheckPurpose::Rejoin, false) => {}
-            // The kernel accepts connections for a paused or slow process, which therefore gets its full timeout.
+            // Declare it dead only if TCP was refused: the kernel accepts connections for a paused or slow process.
             (CheckPurpose::Exited(incarnation), false) => {
                 let is_confirmed = self.suspicions.get(&target.id).is_some_and(Suspicion::is_confirmed);
                 if connection_refused && is_confirmed && self.is_suspect(&target, incarnation) {
@@ -165,8 +165,8 @@ impl Gossip {
         }
     }
 
-    /// Random probes take long to find the last of many failures. So once there are two, each agent checks the members
-    /// whose IDs follow its own.
+    /// Checks the members whose IDs follow this agent's, once there are two confirmed suspects. Random probes alone
+    /// take long to find the last of many failures.
     pub(super) fn sweep(&mut self, now: Instant) {
         let confirmed = self.suspicions.values().filter(|suspicion| suspicion.is_confirmed());
         if now < self.next_sweep || confirmed.take(2).count() < 2 {
@@ -193,7 +193,7 @@ impl Gossip {
         is_rejoining
     }
 
-    /// Another agent uses this agent's id: an earlier or later start at this address, or a clone elsewhere.
+    /// Handles another agent with this agent's id: an earlier or later start at this address, or a clone elsewhere.
     pub(super) fn handle_own_id(&mut self, now: Instant, identity: Identity) {
         let me = self.me();
         if identity == me || identity.counter < me.counter {

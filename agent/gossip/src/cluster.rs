@@ -20,11 +20,11 @@ use uuid::Uuid;
 #[derive(Debug, Default)]
 pub(super) struct OwnCluster {
     pub(super) lineage: Option<Lineage>,
-    /// The addresses of its members before this start.
+    /// The addresses of the cluster's members before this start.
     pub(super) remembered: Vec<SocketAddr>,
-    /// Some addresses of `retry_join` have not responded yet, and may lead to the right cluster.
+    /// Whether some addresses of `retry_join` have not responded yet, and so may still lead to the right cluster.
     pub(super) awaits_join: bool,
-    /// `retry_join` has been tried since this start, and with it the remembered members.
+    /// Whether `retry_join`, and with it the remembered members, has been tried since this start.
     pub(super) has_tried_join: bool,
     pub(super) history: ClusterHistory,
 }
@@ -44,7 +44,7 @@ impl Gossip {
         self.adopt(now, lineage);
     }
 
-    /// Call it after [`Self::remember`]. No other cluster can adopt this agent before it has tried these names.
+    /// Sets `retry_join`, after [`Self::remember`]. No cluster can adopt this agent before it has tried these names.
     pub fn set_retry_join(&mut self, names: &[String]) {
         self.cluster.awaits_join = !names.is_empty();
         self.cluster.history.set_retry_join(names);
@@ -69,7 +69,7 @@ impl Gossip {
         }
     }
 
-    /// The clusters whose backups were restored into this one, as its live servers say.
+    /// The clusters whose backups were restored into this one, according to the tags of its live servers.
     pub(super) fn predecessors(&self) -> Vec<Lineage> {
         let others = self.table.servers().filter(|member| member.is_live()).map(|member| &member.tags);
         let tags = std::iter::once(&self.meta.tags).chain(others).find(|tags| tags.contains_key(PREDECESSORS_TAG));
@@ -85,7 +85,7 @@ impl Gossip {
         self.cluster.lineage.zip(theirs).is_some_and(|(ours, theirs)| ours != theirs)
     }
 
-    /// Whether this start of a member is known to be in another cluster.
+    /// Whether the member is known to be in another cluster, as of this identity or a later one.
     pub(super) fn is_excluded(&self, identity: &Identity) -> bool {
         self.table.is_excluded(identity)
     }
@@ -100,7 +100,7 @@ impl Gossip {
         self.servers().next().is_some()
     }
 
-    /// The cluster of a list's sender. One that has adopted none yet is in that of its servers.
+    /// The cluster of a push/pull's sender. If it has adopted none yet, that of the servers in its list.
     pub(super) fn lineage_of(&self, state: &PushPull) -> Option<Lineage> {
         let of_servers = || state.servers().filter_map(|(_, meta)| meta.lineage());
         let own = state.sender().and_then(NodeMeta::lineage);
@@ -110,7 +110,7 @@ impl Gossip {
     /// Why an agent that has no cluster refuses to adopt that of a request.
     pub(super) fn adoption_refusal(&self, state: &PushPull, origin: RequestOrigin) -> Option<JoinRefused> {
         let awaits_join = self.cluster.awaits_join && origin.kind != JoinKind::Explicit;
-        // A new server would bootstrap among the client agents of another cluster.
+        // A new server refuses a cluster without live servers: it would bootstrap a second one among those clients.
         let lacks_servers = is_server(&self.meta.tags)
             && !origin.has_servers
             && !state.sender().is_some_and(|meta| is_server(&meta.tags));
@@ -138,12 +138,12 @@ impl Gossip {
         }
     }
 
-    /// Tells an agent of another cluster, which still lists this one, where it belongs.
+    /// Sends this agent's metadata, which names its cluster, to an agent of another cluster that still lists it.
     pub(super) fn send_meta(&mut self, to: SocketAddr) {
         self.send_item(to, &wire::write(&Item::NodeMeta(self.meta.clone())));
     }
 
-    /// Servers that have all lost their logs stay together while they bootstrap a new cluster.
+    /// On a server without a log: adopts the cluster `theirs` that its fellow server `id` has just bootstrapped.
     pub(super) fn follow_bootstrap(&mut self, now: Instant, id: Uuid, counter: u64, theirs: Option<Lineage>) {
         let is_candidate =
             |meta: &NodeMeta| is_server(&meta.tags) && !meta.has_log() && !self.is_foreign(meta.lineage());
@@ -170,11 +170,11 @@ impl Gossip {
         tags.remove(LINEAGE_TAG);
         self.update_tags(tags);
 
-        // Servers without a log may be about to follow.
+        // Mark the members of other clusters, except servers without a log: they may be about to follow this one.
         let decided = self.table.metas.values().filter(|meta| meta.has_log() || !is_server(&meta.tags));
         for meta in decided.cloned().collect::<Vec<_>>() {
             self.update_foreign(now, &meta);
-            // It has not left, and may follow. A leader would delete its node from a restored catalog.
+            // Prune it rather than report it as left: the leader would delete its node from a restored catalog.
             if self.table.foreign.contains_key(&meta.id)
                 && let Some(entry) = self.table.entries.get_mut(&meta.id)
             {

@@ -12,9 +12,9 @@ pub struct GossipConfig {
     pub label: String,
     /// Networks that members may come from (`serf_lan_allowed_cidrs`); all if empty.
     pub allowed: Vec<IpNet>,
-    /// 16, 24 or 32 bytes select AES-128, -192 or -256. The first is the primary key, which encrypts.
+    /// The gossip keys, the primary one first. 16, 24 or 32 bytes select AES-128, -192 or -256.
     pub keys: Vec<Key>,
-    /// The first nonce. It must come from the operating system's RNG, and be new at each start.
+    /// The first AES-GCM nonce. It must come from the operating system's RNG, and be new at each start.
     pub nonce_seed: [u8; 12],
     pub probe_period: Duration,
     /// How long to wait for an ack before the indirect probes and the TCP fallback start.
@@ -27,7 +27,7 @@ pub struct GossipConfig {
     pub reconnect_period: Duration,
     /// A dead member is forgotten after this long (`reconnect_timeout`).
     pub reconnect_timeout: Duration,
-    /// A member that left is forgotten after this long, or as a dead one if that is sooner.
+    /// A member that left is forgotten after this long, or after `reconnect_timeout` if that is shorter.
     pub left_timeout: Duration,
     /// How soon a join that was refused for a name in use is tried again.
     pub join_retry: Duration,

@@ -42,25 +42,25 @@ use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Maximum number of client agents whose metadata waits to be gossiped. More take so long that a list is cheaper.
+/// Maximum number of client agents whose metadata waits to be gossiped. Beyond it, a push/pull spreads them faster.
 const CLIENT_METAS_MAX: usize = 32;
 /// Reconnect attempts per period while no member is alive. Without probes, nothing else detects that a partition has
 /// healed.
 const RECONNECTS_ALONE: u32 = 6;
-/// Size of [`Item::Cluster`] with its length.
+/// Encoded size in bytes of [`Item::Cluster`], with its length prefix.
 const CLUSTER_ITEM_SIZE: usize = 11;
 /// Interval and number of the gossip rounds that announce a leave.
 const LEAVE_ROUND_INTERVAL: Duration = Duration::from_millis(100);
 const LEAVE_ROUNDS: u32 = 10;
 /// Maximum number of members that receive a leave message directly. Gossip carries it to the rest.
 const LEAVE_DIRECT_MAX: usize = 64;
-/// Maximum number of members for which every change of the list is reported at once.
+/// Maximum number of members up to which every change of the member list is reported to the host at once.
 const SMALL_LIST: usize = 128;
 /// Minimum time between two reports of the list, for each member beyond [`SMALL_LIST`]: each report costs the host a
 /// pass over all members.
 const REPORT_DELAY_PER_MEMBER: Duration = Duration::from_millis(10);
 const REPORT_DELAY_MAX: Duration = Duration::from_secs(2);
-/// Servers report this many times as often, since they write the changes to the catalog.
+/// Factor by which servers report the member list more often, since they write the changes to the catalog.
 const SERVER_LIST_RATE: u32 = 10;
 
 /// Counters of errors that gossip tolerates.
@@ -102,14 +102,14 @@ pub struct Gossip {
     pub(super) cluster: OwnCluster,
     pub(super) links: BTreeMap<SocketAddr, Link>,
     pub(super) suspicions: BTreeMap<Uuid, Suspicion>,
-    /// The members that foca probes: see `sample`.
+    /// The members that foca probes: all live ones, or a random sample in a large cluster (see `sample`).
     pub(super) probed: Vec<Identity>,
     /// Pending SWIM updates (alive, suspect, down), piggybacked on foca's messages.
     pub(super) updates: BroadcastQueue,
     /// Pending broadcasts of our own items: leaves, suspect messages, user events, and the metadata of servers and of
     /// this agent.
     pub(super) broadcasts: BroadcastQueue,
-    /// Pending broadcasts of the other metadata, which take the room that is left.
+    /// Pending broadcasts of other client agents' metadata, which fill the space that is left in a packet.
     pub(super) client_metas: BroadcastQueue,
     pub(super) missing: MissingMetas,
     pub(super) events: Events,
@@ -130,11 +130,11 @@ pub struct Gossip {
     pub(super) joins: BTreeMap<u64, PendingJoin>,
     pub(super) merges: VecDeque<Merge>,
     pub(super) budget: ListBudget,
-    /// Jobs that the host has yet to take; `None` if it runs none.
+    /// Jobs that the host has yet to take; `None` if lists are not offloaded to it.
     pub(super) jobs: Option<Vec<ListJob>>,
     /// Responses that the host has yet to take, with their tickets.
     pub(super) responses: Vec<(u64, Bytes)>,
-    /// A join has brought a long list since the last periodic push/pull.
+    /// Whether a join has fetched a long member list since the last periodic push/pull, which makes the next needless.
     pub(super) has_fresh_list: bool,
     /// Keyring operations in progress, by ticket.
     pub(super) rekeying: BTreeMap<u64, Rekeying>,
@@ -149,7 +149,7 @@ pub struct Gossip {
     /// Whether the next gossip round should start almost at once.
     pub(super) urgent: bool,
     pub(super) pacing: Pacing,
-    /// The list differs from the one that was last reported.
+    /// Whether the member list has changed since it was last reported to the host.
     changed: bool,
     /// Earliest time of the next report of the list; `None`: at once.
     pub(super) next_report: Option<Instant>,
@@ -328,12 +328,12 @@ impl Gossip {
                 if !self.can_skip_push_pull(now) && !has_fresh_list && self.budget.has_room(now) {
                     self.push_pull(now);
                 }
-                // As memberlist does: rarer in large clusters, where each costs more.
+                // As in memberlist, push/pull less often in large clusters, where each one costs more.
                 let scale = (self.table.live_count().max(1) as f64 / 32.0).log2().ceil().max(0.0) + 1.0;
                 self.timers.set(now + self.config.push_pull_period.mul_f64(scale), Task::PushPull);
             }
             Task::Reconnect(step) => {
-                // The timer fires several times per period, but only an agent that is alone acts each time.
+                // The timer fires several times per period. Only an agent without live members reconnects each time.
                 if step == 0 || self.table.live_count() == 0 {
                     self.reconnect(now);
                 }
@@ -559,7 +559,7 @@ impl Gossip {
 
         self.changed = true;
         if self.table.reported(id).is_some_and(Member::is_server) {
-            // Requests are routed by the list, so this change does not wait for others.
+            // Report a server's change at once, since requests are routed by the member list.
             self.next_report = None;
         }
         if !matches!(event, None | Some(MemberEvent::Updated(_))) {

@@ -36,19 +36,19 @@ pub enum Reachability {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Diagnosis {
     pub reachability: Reachability,
-    /// Why it could not join, as long as it knows no live member.
+    /// Why the agent could not join, as long as it knows no live member.
     pub join_error: Option<(SocketAddr, JoinError)>,
-    /// The agents that it has lately refused, by their addresses.
+    /// The agents whose joins this agent has recently refused, with their addresses and the reasons.
     pub refused_joiners: Vec<(SocketAddr, NodeName, JoinRefused)>,
-    /// The live agents of other clusters that it was joined with.
+    /// The live agents of other clusters that this agent was joined with.
     pub links: Vec<(NodeName, Lineage)>,
-    /// The address of another live member with its name.
+    /// The address of another live member with this agent's name.
     pub namesake: Option<SocketAddr>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Symptoms {
-    /// Since when no probe was answered over UDP, and how many were over TCP.
+    /// Since when no probe was answered over UDP, and how many were answered over TCP since then.
     fallbacks: Option<(Instant, u32)>,
     received: Option<Instant>,
     join_error: Option<(SocketAddr, JoinError)>,
@@ -76,7 +76,7 @@ impl Symptoms {
         self.join_error = None;
     }
 
-    /// Keeps one error. A refusal says more than silence, and the same address stays so that the report is stable.
+    /// Records a failed join. Only one error is kept: a refusal is preferred, and otherwise the first address stays.
     pub(super) fn join_failed(&mut self, to: SocketAddr, error: JoinError) {
         let is_refusal = |error: &JoinError| matches!(error, JoinError::Refused(_));
         let replaces =

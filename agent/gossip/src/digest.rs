@@ -7,11 +7,11 @@ use super::wire::{self, Digest, NodeMeta};
 use lictor_base::time::Instant;
 use serde::Serialize;
 
-/// A list that has changed within this many probe periods has no digest: gossip is still at work.
+/// Number of probe periods after a change during which no digest is sent or compared, as the change still spreads.
 const SETTLING_PERIODS: u32 = 2;
-/// After this many differing digests in a row, the local list is probably the wrong one.
+/// Minimum number of consecutive digest mismatches that trigger a push/pull: the local list is then probably wrong.
 const MISMATCHES_MIN: u32 = 3;
-/// The threshold rises by up to one for each this many members, which bounds the rate of repairs in the whole cluster.
+/// Per this many members, up to one more mismatch is needed, which bounds the cluster's rate of extra push/pulls.
 const MEMBERS_PER_MISMATCH: usize = 128;
 /// Maximum number of early push/pulls for one list. Some differences are permanent, such as those caused by allowed
 /// networks.
@@ -22,7 +22,7 @@ pub(super) struct DigestState {
     last_change: Instant,
     /// The digest that came with the last ack.
     received: Option<Digest>,
-    /// The clock of user events at the last periodic push/pull.
+    /// The Lamport clock of user events at the last periodic push/pull.
     event_clock: u64,
     mismatches: u32,
     /// The digest of the live members at the last early push/pull.
@@ -39,7 +39,7 @@ impl DigestState {
 }
 
 impl Digest {
-    /// The digest of one member. That of a list is their sum, which does not depend on the order.
+    /// The digest of one member. A list's digest is the sum of its members', so it does not depend on their order.
     pub(super) fn of(identity: Identity, meta: Option<&NodeMeta>, state: MemberState) -> Self {
         let start = (identity, meta.map(NodeMeta::revision));
         let live = if matches!(state, MemberState::Live(..)) { checksum(&start) } else { 0 };
@@ -66,7 +66,7 @@ fn checksum(record: &impl Serialize) -> u32 {
 }
 
 impl Gossip {
-    /// The digest of the local list; `None` while the list is settling.
+    /// The digest of the local member list; `None` for `SETTLING_PERIODS` probe periods after a change.
     pub(super) fn digest(&self, now: Instant) -> Option<Digest> {
         let settling = self.config.probe_period.saturating_mul(SETTLING_PERIODS);
         if now.since(self.digests.last_change) < settling {
@@ -98,7 +98,7 @@ impl Gossip {
     /// member that sent it is as random as the partner of a push/pull. Consumes that digest, so that each ack saves at
     /// most one push/pull.
     pub(super) fn can_skip_push_pull(&mut self, now: Instant) -> bool {
-        // After new user events it is never skipped: equal clocks do not show that an earlier event is missing.
+        // Never skip it after new user events: even with equal clocks, an earlier event may be missing.
         let has_events = self.digests.event_clock != self.events.clock();
         self.digests.event_clock = self.events.clock();
         self.digests.received.take().is_some_and(|theirs| !has_events && self.digest(now) == Some(theirs))

@@ -19,7 +19,7 @@ use lictor_catalog::model::{NodeName, folded};
 use std::net::SocketAddr;
 use uuid::Uuid;
 
-/// A response, and for a join that must wait, its trailer.
+/// A response, with the `Deferral` that follows it if a join must wait.
 pub(super) type Reply = (Response, Option<Deferral>);
 
 /// What a dial is for.
@@ -30,8 +30,8 @@ pub(super) enum DialPurpose {
         to: SocketAddr,
         tries: u32,
     },
-    /// `is_retry` marks the second attempt, made if the first one gave this agent a new identity or reached another
-    /// agent than intended.
+    /// A push/pull. `is_retry` marks the second attempt, made if the first one gave this agent a new identity or
+    /// reached another agent than intended.
     PushPull {
         target: Uuid,
         address: SocketAddr,
@@ -42,11 +42,11 @@ pub(super) enum DialPurpose {
         target: Identity,
         number: u8,
     },
-    /// The request for a list in place of missing metadata.
+    /// A request for a member's whole list, to obtain the metadata of many members at once.
     Pull,
     /// The ping of a dead member.
     Reconnect(Identity),
-    /// A push/pull by name.
+    /// A push/pull with a new agent that may have replaced a member at this address under the same name.
     Namesake(SocketAddr),
     Check(u64),
     Link(SocketAddr),
@@ -76,7 +76,7 @@ impl Gossip {
         let dial = self.last_id;
         let number = self.rng.number();
 
-        // Keys never travel in plain text.
+        // Always encrypt a keyring operation, even if outgoing plain text is configured.
         let protection =
             if matches!(request, Request::Keys { .. }) { Protection::Encrypted } else { Protection::Configured };
         let kind =
@@ -224,7 +224,7 @@ impl Gossip {
             Request::Join { name, state } => return self.handle_join(now, &name, state, origin, step),
             Request::PushPull { target, state } => self.handle_push_pull(now, target, state, origin),
             Request::PushPullByName { name, state } => self.handle_push_pull_by_name(now, &name, state, origin),
-            // Never deferred: any other response ends the link.
+            // Never defer a link's poll: any response but `State` ends the link.
             Request::Link(from) if self.links.contains_key(&from) => Response::State(self.full_state()),
             Request::Link(_) => Response::Refused(JoinRefused::NotMe),
             Request::Ping { target, .. } | Request::Keys { target, .. }
@@ -341,12 +341,12 @@ impl Gossip {
         }
     }
 
-    /// The state of a push/pull with only this agent's own row.
+    /// A push/pull message with only this agent's own row.
     pub(super) fn own_row_state(&self) -> PushPull {
         PushPull { events: Vec::new(), adds_list: false, ..self.full_state() }
     }
 
-    /// The state of a push/pull with all members. Their rows follow this agent's when it is sent.
+    /// A push/pull message with all members. It holds only this agent's row; the others are added when it is encoded.
     pub(super) fn full_state(&self) -> PushPull {
         let me = Row {
             identity: self.me(),

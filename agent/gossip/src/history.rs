@@ -1,4 +1,4 @@
-//! What a client agent remembers of its servers. It decides whether a join that reaches another cluster is followed.
+//! What a client agent remembers of its servers, to decide whether to move to another cluster that a join reaches.
 
 use super::lineage::Lineage;
 use super::member::{Member, MemberStatus};
@@ -20,7 +20,7 @@ pub struct ClusterHistory {
     retry_join: Option<u32>,
     /// The checksum of `retry_join` in this run. This field is not persisted.
     configured: u32,
-    /// The clusters that the agent has left without a live server, the latest first.
+    /// The clusters that the agent has left because they had no live server, the latest first.
     lost_clusters: Vec<Lineage>,
 }
 
@@ -42,7 +42,7 @@ impl ClusterHistory {
         }
     }
 
-    /// Lines of the form `key=value`.
+    /// Serializes the history as lines of the form `key=value`.
     pub fn lines(&self) -> impl Iterator<Item = String> {
         let servers = self.servers.iter().map(|(address, id)| format!("server={address} {id}"));
         let retry_join = self.retry_join.map(|checksum| format!("retry_join={checksum}"));
@@ -51,7 +51,7 @@ impl ClusterHistory {
         servers.chain(retry_join).chain(former_addresses).chain(lost_clusters)
     }
 
-    /// Where the agent has last had servers, and so where a restored cluster may appear.
+    /// The last known addresses of the agent's servers, where a restored cluster may appear.
     pub fn server_addresses(&self) -> impl Iterator<Item = SocketAddr> {
         self.servers.iter().map(|(address, _)| *address)
     }
@@ -65,12 +65,12 @@ impl ClusterHistory {
         self.former_addresses.contains(&address) || self.server_addresses().any(|other| other == address)
     }
 
-    /// Whether a predecessor is a lost cluster of this agent. An older backup names its servers instead of its cluster.
+    /// Whether a restored backup was of this agent's former cluster. An older backup names a server, not the cluster.
     pub fn is_own_predecessor(&self, predecessor: Lineage) -> bool {
         self.has_lost(predecessor) || self.servers.iter().any(|(_, id)| Lineage::of(*id) == predecessor)
     }
 
-    /// A changed `retry_join` says where the operator wants the agent, also if its servers have had those addresses.
+    /// Sets `retry_join`. A change forgets the former server addresses, so that it can lead to a cluster there.
     pub(crate) fn set_retry_join(&mut self, names: &[String]) {
         self.configured = crc32c::crc32c(names.join("\n").as_bytes());
         if self.is_retry_join_new() {

@@ -11,9 +11,9 @@ use uuid::Uuid;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Identity {
     pub id: Uuid,
-    /// `max(stored + 1, wall clock in ms)` at the start, plus one for each rejoin after it was declared dead.
+    /// The start counter: `max(stored + 1, wall clock in ms)`, plus one for each rejoin after being declared dead.
     pub counter: u64,
-    /// Where it gossips, UDP and TCP.
+    /// The agent's gossip address, for UDP and TCP.
     pub address: SocketAddr,
 }
 
@@ -30,8 +30,8 @@ impl foca::Identity for Identity {
         self.id
     }
 
-    /// Equal counters at two addresses are two processes with one data directory. The order of the addresses decides,
-    /// so that all members keep the same one until the clone is detected.
+    /// Whether this identity supersedes `other`: the higher counter wins. Equal counters mean a copied data directory;
+    /// the address then decides, so that all members keep the same one until the clone is detected.
     fn win_addr_conflict(&self, other: &Self) -> bool {
         (self.counter, self.address) > (other.counter, other.address)
     }
@@ -52,7 +52,7 @@ pub enum CodecError {
     Unreadable,
 }
 
-/// foca's records in postcard. foca's own types have no serde here, so that a change in foca cannot change the wire.
+/// Encodes foca's records with postcard, through types of our own, so that a change in foca cannot change the wire.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Codec;
 

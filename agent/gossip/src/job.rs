@@ -9,7 +9,7 @@ use lictor_base::time::Instant;
 use std::fmt;
 use std::net::SocketAddr;
 
-/// Shorter messages take less time than a change of the thread saves.
+/// Minimum size in bytes of a message that is handled on another thread. For less, the handover costs more.
 const OFFLOADED_MIN: usize = 256 << 10;
 
 /// Work that the host does on another thread. It passes the result to [`Gossip::finish_job`].
@@ -71,7 +71,7 @@ impl Work {
     }
 }
 
-// Neither shows its content, which is large and may include keys.
+// `Debug` omits the content of both types, which is large and may include keys.
 impl fmt::Debug for ListJob {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("ListJob").finish_non_exhaustive()
@@ -85,7 +85,7 @@ impl fmt::Debug for FinishedJob {
 }
 
 impl Gossip {
-    /// From now on, long lists are left to the host: see [`Self::take_jobs`].
+    /// From now on, the host encodes and decodes long member lists: see [`Self::take_jobs`].
     pub fn offload_lists(&mut self) {
         self.jobs.get_or_insert_default();
     }
@@ -95,7 +95,7 @@ impl Gossip {
         self.jobs.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
-    /// As [`Self::request`]. The response follows in [`Self::take_responses`], for a long list after its jobs.
+    /// As [`Self::request`], but the response comes from [`Self::take_responses`], perhaps only after a job has run.
     pub fn accept(&mut self, now: Instant, ticket: u64, body: Bytes) {
         if body.len() > self.config.body_size_max {
             return self.apply_result(now, WorkResult::DecodedRequest { ticket, request: Err(OpenError::Truncated) });
@@ -112,7 +112,7 @@ impl Gossip {
     pub fn finish_job(&mut self, now: Instant, job: FinishedJob) {
         self.budget.end_job();
         self.apply_result(now, job.result);
-        // Afterwards, or a request would be deferred for the time that its own decoding took.
+        // Charge the time only now, or a request would be deferred because of its own decoding.
         self.budget.measure(job.started, now);
     }
 

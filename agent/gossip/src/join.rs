@@ -31,19 +31,19 @@ const CHECK_RESULT_TTL: Duration = Duration::from_secs(3);
 pub(super) struct PendingJoin {
     kind: JoinKind,
     waiting: usize,
-    /// One address is this agent's own.
+    /// Whether one of the addresses is this agent's own.
     found_itself: bool,
-    /// One address leads to live servers of this agent's cluster.
+    /// Whether one of the addresses leads to live servers of this agent's cluster.
     found_servers: bool,
     reached: usize,
     failures: Vec<(SocketAddr, JoinError)>,
     /// Addresses in a cluster that was restored from a backup of this agent's.
     successors: Vec<SocketAddr>,
-    /// Addresses whose refusal for the name has been reported: once per ticket.
+    /// Addresses whose refusal because of a name conflict has been reported, which happens once per join.
     reported_conflicts: Vec<SocketAddr>,
-    /// Addresses that have offered a long list.
+    /// Addresses that have offered to send their long member list on request.
     offers: Vec<(SocketAddr, Deferral)>,
-    /// The one whose list was requested, and since when.
+    /// The address whose member list was requested, and when that was.
     source: Option<SocketAddr>,
     since: Instant,
 }
@@ -76,7 +76,7 @@ impl Gossip {
         self.flush(now);
     }
 
-    /// This agent has asked to join, but knows no member yet.
+    /// Whether this agent has begun a join, but knows no member yet.
     pub(super) fn is_joining(&self) -> bool {
         !self.joins.is_empty() && self.table.entries.is_empty()
     }
@@ -240,7 +240,7 @@ impl Gossip {
         (response, None)
     }
 
-    /// Returns `None` if the join may proceed.
+    /// Checks a join request. Returns the response that refuses or delays it, or `None` if it may proceed.
     fn check_join(
         &mut self,
         now: Instant,
@@ -273,7 +273,7 @@ impl Gossip {
         }
 
         if self.is_excluded(&joiner) {
-            // Its metadata may be outdated: a server can adopt a newly bootstrapped cluster later than the others.
+            // Update the joiner's metadata, which may name its old cluster: a server can adopt a new one late.
             if let Some(meta) = state.sender() {
                 self.handle_meta(now, meta, true);
             }

@@ -20,7 +20,7 @@ impl Key {
         &self.0
     }
 
-    /// The key, if it can encrypt.
+    /// Returns the key if its length is valid for AES.
     pub fn checked(self) -> Result<Self, KeyLengthError> {
         Cipher::new(&self).map(|_usable| self)
     }
@@ -55,7 +55,7 @@ pub enum KeyringOperation {
 }
 
 impl KeyringOperation {
-    /// Whether a member with these keys could carry it out.
+    /// Checks that a member with these keys could apply the operation.
     pub fn check(&self, keys: &[Key]) -> Result<(), KeyringError> {
         Keyring::new(keys).or(Err(KeyringError::Length))?.apply(self, true)
     }

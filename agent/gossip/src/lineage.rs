@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use std::fmt;
 use uuid::Uuid;
 
-/// The tag of a server that has a log: its whole cluster ID.
+/// The tag with the whole cluster ID, which only a server that has a log announces.
 pub(crate) const CLUSTER_TAG: &str = "cluster";
-/// The tag of all other members of a cluster.
+/// The tag with the cluster's `Lineage`, which all other members announce.
 pub(crate) const LINEAGE_TAG: &str = "lineage";
 /// The tag of a restored cluster's servers: the lineages of the backups, separated by commas.
 pub const PREDECESSORS_TAG: &str = "predecessors";
 const TEXT_LENGTH: usize = 18;
 
-/// The first half of a cluster ID, which a recovery keeps. A restore changes no ID.
+/// Identifies a cluster in gossip: the first half of its ID, which neither a recovery nor a restore changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lineage([u8; 8]);
 

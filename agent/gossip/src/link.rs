@@ -82,7 +82,7 @@ impl Gossip {
                 }
                 self.links.insert(to, link);
             }
-            // The other agent has ended it.
+            // The other agent has ended the link, or has been unreachable for too long.
             _ => {}
         }
         self.out.push(Output::Changed);

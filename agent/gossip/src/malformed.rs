@@ -19,12 +19,12 @@ const NOW: Instant = Instant(1_000_000_000_000);
 /// Number of timers that run after the input: a few rounds of probing, some seconds of time.
 const TIMERS: usize = 32;
 
-/// One key of this length, or none.
+/// One key of `length` bytes, or no key if that is 0.
 fn keys(length: usize) -> Vec<Key> {
     if length == 0 { Vec::new() } else { vec![vec![7; length].into()] }
 }
 
-/// Arbitrary bytes as an envelope. A payload that is accepted must survive a round trip.
+/// Opens arbitrary bytes as an envelope. A payload that is accepted must survive a round trip.
 pub fn envelope(bytes: &[u8]) -> Verdict {
     let mut open_error = None;
     let mut accepted = false;
@@ -56,7 +56,7 @@ pub fn envelopes() -> Seeds {
     ]
 }
 
-/// The payload of a packet, as a member of the cluster could send it.
+/// Feeds an agent a packet with this payload, as a member of the cluster could send it.
 pub fn packet(payload: &[u8]) -> Verdict {
     if let Some((swim, items)) = wire::split(payload, |_, _| false) {
         for item in &items {
@@ -137,7 +137,7 @@ pub fn fire(announcement: EventRequest) -> Result<Arc<UserEvent>, FireError> {
     Ok(fired)
 }
 
-/// The payload of a TCP request. It must always get a response that can be decoded.
+/// Feeds an agent a TCP request with this payload. It must always get a response that can be decoded.
 pub fn request(payload: &[u8]) -> Verdict {
     if let Some(numbered) = wire::read::<Numbered<Request>>(payload) {
         assert_round_trip(&numbered, wire::write, |bytes| wire::read::<Numbered<Request>>(bytes).ok_or(()));
@@ -169,7 +169,7 @@ pub fn requests() -> Seeds {
     ]
 }
 
-/// The payload of a response to a join.
+/// Feeds a joining agent a response with this payload.
 pub fn answer(payload: &[u8]) -> Verdict {
     if let Some(numbered) = wire::read::<Numbered<Response>>(payload) {
         assert_round_trip(&numbered, wire::write, |bytes| wire::read::<Numbered<Response>>(bytes).ok_or(()));
@@ -250,7 +250,7 @@ fn pair() -> (Gossip, Gossip) {
     (first, second)
 }
 
-/// The input neither stops the agent nor causes more than a limited number of outputs.
+/// Asserts that an input of `input` bytes has neither stopped the agent nor caused excessive output.
 fn assert_still_runs(gossip: &mut Gossip, input: usize) {
     let mut output_count = gossip.outputs().len();
     for _ in 0..TIMERS {

@@ -17,7 +17,7 @@ pub(super) const SLICE_ROWS: usize = 512;
 const NEWCOMER_ROWS_MAX: usize = 32;
 /// Pause between two slices, so that the agent's thread can do other work.
 const SLICE_DELAY: Duration = Duration::from_millis(1);
-/// Maximum number of push/pulls that are merged in slices at the same time. Of further ones only the first slice is
+/// Maximum number of push/pulls that are merged in slices at the same time. Further ones have only their first slice
 /// merged; the next push/pull brings the rest.
 const MERGES_MAX: usize = 4;
 
@@ -27,7 +27,7 @@ pub(super) struct Merge {
     rows: std::vec::IntoIter<Row>,
     /// The sender. Its own row is always rebroadcast.
     from: Identity,
-    /// False for a large list: other members know it already, and to gossip all of it would take minutes.
+    /// Whether to gossip the merged rows. Not for a large list: other members know it, and it would take minutes.
     rebroadcast: bool,
     /// The ticket and address of the join that this state responds to.
     pending_join: Option<(u64, SocketAddr)>,
@@ -47,7 +47,7 @@ impl Gossip {
         self.start_merge(now, state, rebroadcast, pending_join);
     }
 
-    /// Merges a list that was requested because gossip could not keep up, and so adds nothing to gossip.
+    /// Merges a list that was requested because gossip could not keep up. None of it is rebroadcast.
     pub(super) fn merge_pulled(&mut self, now: Instant, state: PushPull) {
         if self.pool_mismatch(&state).is_none() && !self.is_foreign(self.lineage_of(&state)) {
             self.start_merge(now, state, false, None);
@@ -121,13 +121,13 @@ impl Gossip {
 
     fn finish_merge(&mut self, now: Instant, merge: &Merge) {
         if let Some((ticket, to)) = merge.pending_join {
-            // The command that asked for the join may list the members next.
+            // Report the member list at once: the client that requested the join may read it next.
             self.next_report = None;
             self.join_done(now, ticket, to, None);
         }
     }
 
-    /// A member that is dead to the sender and alive here becomes suspect, as in memberlist, so that it can refute.
+    /// Merges one row. A member that is dead to the sender but alive here becomes suspect, so that it can refute.
     fn merge_row(&mut self, now: Instant, row: Row, rebroadcast: bool) {
         let id = row.identity.id;
         let known = self.table.get(id).map(|entry| (entry.identity, entry.incarnation, entry.is_live()));
@@ -144,7 +144,7 @@ impl Gossip {
             self.handle_meta(now, meta, rebroadcast);
         }
         if is_down {
-            // What `record_down` stores may be new even if the state is not.
+            // Refresh the member even if its state is unchanged: `record_down` may store that it left or was pruned.
             self.dirty.insert(id);
         }
 
@@ -168,7 +168,7 @@ impl Gossip {
         }
     }
 
-    /// Members that have been down for too long are not added again.
+    /// Whether to add an unknown member that is down: not if it is due to be reaped, or if the table is full.
     fn is_worth_keeping(&self, row: &Row) -> bool {
         let retention = if row.left { self.config.left_retention() } else { self.config.reconnect_timeout };
         Duration::from_millis(row.down_ms) < retention && !self.is_full()

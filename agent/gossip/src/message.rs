@@ -8,13 +8,13 @@ use super::wire::{self, Deferral, JoinRefused, JoinStep, Numbered, PushPull, Req
 use super::{Lineage, budget};
 use bytes::Bytes;
 
-/// How a message is protected.
+/// Whether a message is encrypted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Protection {
-    /// For a refusal that an agent without the key must be able to read.
+    /// Never encrypted: for a refusal that an agent without the key must be able to read.
     Plain,
     Configured,
-    /// Whenever there is a key.
+    /// Encrypted if there is a key, even if outgoing plain text is configured.
     Encrypted,
 }
 
@@ -38,7 +38,7 @@ impl OutgoingMessage {
         Self { kind, protection, payload, list: None }
     }
 
-    /// Adds members to `state`, which has one row and ends the payload so far.
+    /// Has `members` encoded after the single row of `state`, which must be the end of the payload so far.
     pub(super) fn add_list(&mut self, state: &PushPull, members: MemberList) {
         let end_at = self.payload.len() - wire::write(&(state.event_clock, &state.events)).len();
         let count_at = end_at - wire::write(&state.rows).len();
@@ -49,7 +49,7 @@ impl OutgoingMessage {
         self.payload.extend(wire::write(trailer));
     }
 
-    /// An estimate, in bytes.
+    /// The estimated encoded size, in bytes.
     pub(super) fn size(&self) -> usize {
         self.payload.len() + self.list.as_ref().map_or(0, |list| list.members.len() * budget::ROW_BYTES)
     }
@@ -76,9 +76,9 @@ impl OutgoingMessage {
 
 /// A request whose envelope was opened.
 pub(super) struct IncomingRequest {
-    /// The response repeats it.
+    /// The request's random number, which the response must repeat.
     pub(super) number: u64,
-    /// This agent has keys, and the sender has not used one.
+    /// Whether the request came in plain text although this agent has keys.
     pub(super) is_unauthenticated: bool,
     pub(super) size: usize,
     pub(super) content: RequestContent,
@@ -86,12 +86,12 @@ pub(super) struct IncomingRequest {
 
 pub(super) enum RequestContent {
     Decoded(Box<Request>, RequestOrigin, JoinStep),
-    /// A list that this agent has no time to decode.
+    /// A request with a long member list, left undecoded because the CPU budget for lists is used up.
     Deferred,
     Unreadable,
 }
 
-/// With `is_deferred`, only the number is decoded.
+/// Opens and decodes a request. With `is_deferred`, only its number is decoded.
 pub(super) fn decode_request(seal: &Seal, body: &[u8], is_deferred: bool) -> Result<IncomingRequest, OpenError> {
     let payload = seal.open(Kind::Request, body)?;
     let decoded = if is_deferred {
@@ -106,7 +106,7 @@ pub(super) fn decode_request(seal: &Seal, body: &[u8], is_deferred: bool) -> Res
     Ok(IncomingRequest { number, is_unauthenticated, size: body.len(), content })
 }
 
-/// The reply, the predecessors of the sender's cluster if that is not this agent's, and why a join must wait.
+/// A response with its trailers: the clusters that the sender's was restored from, and the deferral of a join.
 pub(super) type IncomingResponse = (Response, Vec<Lineage>, Option<Deferral>);
 
 pub(super) fn decode_response(seal: &Seal, number: u64, body: &[u8]) -> Result<IncomingResponse, JoinError> {

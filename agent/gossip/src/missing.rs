@@ -11,12 +11,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// How long gossip may take to deliver them, and the least time between two rounds of requests.
+/// Time that gossip gets to deliver metadata, and the minimum time before a member is asked for it again.
 const FIRST_DELAY: Duration = Duration::from_millis(500);
 const RETRY_DELAY: Duration = Duration::from_secs(2);
-/// A list costs about as much as requests to one in so many members.
+/// Cost ratio: fetching the whole member list costs about as much as one single request per this many members.
 const MEMBERS_PER_REQUEST: usize = 128;
-/// The bounds of the number of members that are asked one by one.
+/// Bounds for the number of members that are asked one by one. If more lack metadata, a whole list is fetched.
 const REQUESTS_MIN: usize = 4;
 const REQUESTS_MAX: usize = 64;
 
@@ -90,12 +90,12 @@ impl Gossip {
         }
     }
 
-    /// Requests a member's list without sending this agent's. A new member has all who joined before it.
+    /// Requests a member's list without sending this agent's. A new member knows all that joined before it.
     fn pull_list(&mut self, now: Instant, target: Uuid) {
         let Some(row) = self.table.get(target).map(|entry| entry.to_row(now)) else { return };
         let address = row.identity.address;
         let mut state = self.own_row_state();
-        // The response to a single row is a single row.
+        // Add a second row: a push/pull with a single row would get only a single row in response.
         state.rows.push(row);
         self.dial(now, address, DialPurpose::Pull, Request::PushPull { target, state });
     }

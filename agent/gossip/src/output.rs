@@ -76,7 +76,7 @@ pub enum Output {
         lineage: Lineage,
         former: Option<Lineage>,
     },
-    /// The history to persist. It is emitted before a change of cluster.
+    /// A client agent's history of servers and clusters, to persist. It is emitted before a change of cluster.
     History(ClusterHistory),
 }
 

@@ -10,11 +10,11 @@ use std::time::Duration;
 
 /// Delay before an urgent broadcast is gossiped, instead of waiting for the next round.
 const URGENT_DELAY: Duration = Duration::from_millis(10);
-/// The budget is one round of full packets in each gossip period. That of so many periods may be used at once.
+/// Gossip may send one round of full packets per gossip period, and use this many periods' budget in a burst.
 const BURST_PERIODS: u32 = 10;
 /// What a packet costs beyond its payload, in bytes: its headers, and the system calls at both ends.
 const PACKET_OVERHEAD: usize = 256;
-/// For each such time that timers are late on average, a byte counts once more, up to [`LATENESS_FACTOR_MAX`] times.
+/// Each such step of average timer lateness adds 1 to the cost of a gossiped byte, up to [`LATENESS_FACTOR_MAX`].
 const LATENESS_STEP: Duration = Duration::from_millis(1);
 const LATENESS_FACTOR_MAX: u32 = 16;
 
@@ -25,7 +25,7 @@ pub(super) struct Pacing {
     balanced_at: Instant,
     /// A moving average of how late the timers run.
     lateness: Duration,
-    /// Until then, lateness postpones nothing, so that an agent that is always late still probes.
+    /// Earliest time to postpone failure detection again, so that an agent that is always late still probes.
     next_postponement: Instant,
 }
 
@@ -53,14 +53,14 @@ impl Gossip {
         };
         let sent: usize = self.out[earlier..].iter().map(size).sum();
         let full_round = self.foca_config.num_indirect_probes.get() * (self.config.packet_size_max + PACKET_OVERHEAD);
-        // Where agents share a busy machine, their gossip would otherwise take the time that they need for probes.
+        // Gossip less while timers are late: on a busy machine, it would take the CPU time that probes need.
         let factor = 1.0 + self.pacing.lateness.div_duration_f64(LATENESS_STEP);
         let cost = self.config.gossip_period.mul_f64(factor * sent as f64 / full_round as f64);
         self.pacing.balanced_at = self.pacing.balanced_at.max(now) + cost;
     }
 
-    /// A process that was paused or lacks CPU time has not read the acks and refutations that have arrived meanwhile.
-    /// It lowers its local health, and gets time for them before it judges another member.
+    /// If timers are very late, lowers the local health and postpones failure detection. A process that was paused or
+    /// lacks CPU time must first read the acks and refutations that have arrived meanwhile.
     pub(super) fn allow_for_lateness(&mut self, now: Instant) {
         let lateness = self.timers.deadline().map_or(Duration::ZERO, |deadline| now.since(deadline));
         self.pacing.lateness = (self.pacing.lateness * 7 + lateness.min(LATENESS_STEP * LATENESS_FACTOR_MAX)) / 8;

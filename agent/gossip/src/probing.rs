@@ -20,7 +20,7 @@ struct Probe {
     probe_number: u8,
     started_at: Instant,
     is_acked: bool,
-    /// Another member was heard meanwhile, or the target's host answered: this agent is not the cause of the silence.
+    /// Whether another member or the target's host has responded meanwhile, so that the silence is not a local fault.
     network_works: bool,
 }
 
@@ -29,7 +29,7 @@ impl ProbeTracker {
         self.current = Some(Probe { target, probe_number, started_at: now, is_acked: false, network_works: false });
     }
 
-    /// Called before foca starts its next probe.
+    /// Ends the current probe, and updates the local health from its result. Called before foca starts the next one.
     pub(super) fn finish(&mut self) {
         if let Some(current) = self.current.take() {
             if current.is_acked {
@@ -40,7 +40,7 @@ impl ProbeTracker {
         }
     }
 
-    /// This agent had to refute a suspicion, or gets no answers: it may itself be the slow one.
+    /// Worsens the local health: this agent had to refute a suspicion or gets no responses, so it may be the slow one.
     pub(super) fn degrade_local_health(&mut self) {
         self.local_health = (self.local_health + 1).min(LOCAL_HEALTH_MAX);
     }
@@ -77,7 +77,7 @@ impl ProbeTracker {
         self.current.as_ref().filter(|c| c.target == *target && !c.is_acked).map(|c| c.probe_number)
     }
 
-    /// An unhealthy agent probes less often and waits longer for answers.
+    /// Stretches a duration by the local health, so that an unhealthy agent probes less often and waits longer.
     pub(super) fn scale_timeout(&self, span: Duration) -> Duration {
         span * (1 + self.local_health)
     }

@@ -6,7 +6,7 @@ use ring::hmac;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// Shows that its sender has a key. It is valid for one challenge.
+/// Proof that the sender has a gossip key. It is valid for one challenge.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyProof(Vec<u8>);
 
@@ -38,24 +38,24 @@ impl Key {
         hmac::verify(&self.hmac(), &[PROOF, challenge.as_bytes()].concat(), &proof.0).is_ok()
     }
 
-    /// A short public name.
+    /// A short identifier of the key that does not reveal it.
     pub fn fingerprint(&self) -> String {
         data_encoding::HEXLOWER.encode(&self.derive(&[FINGERPRINT])[..6])
     }
 
-    /// Each pair of random IDs has a cipher of its own, so the nonce can be constant.
+    /// Derives a cipher for this pair of random IDs. It is used only once, so the nonce can be constant.
     fn cipher(&self, request: Uuid, salt: Uuid) -> Option<Keyring> {
         Keyring::new(&[self.derive(&[SEAL, request.as_bytes(), salt.as_bytes()]).into()]).ok()
     }
 
-    /// `request` and `salt` are random IDs of the receiver and the sender.
+    /// Encrypts `keys` with this key. `request` and `salt` are random IDs, chosen by the receiver and the sender.
     pub fn seal(&self, keys: &[Self], request: Uuid, salt: Uuid) -> Option<SealedKeys> {
         let plaintext = postcard::to_vec(keys).ok()?;
         let ciphertext = self.cipher(request, salt)?.seal([0; NONCE], Payload::from(&plaintext[..]))?;
         Some(SealedKeys { salt, ciphertext })
     }
 
-    /// `None` if they were sealed with another key, or for another request.
+    /// Decrypts the keys. `None` if they were sealed with another key, or for another request.
     pub fn open(&self, sealed: &SealedKeys, request: Uuid) -> Option<Vec<Self>> {
         let plaintext = self.cipher(request, sealed.salt)?.open([0; NONCE], &sealed.ciphertext, &[])?;
         postcard::from_bytes(&plaintext).ok()

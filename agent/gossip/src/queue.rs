@@ -9,7 +9,7 @@ const ITEMS_MAX: usize = 2048;
 /// Number of consecutive items that do not fit, after which a packet counts as full.
 const SKIPPED_MAX: usize = 8;
 
-/// A newer item under the same key replaces the older.
+/// What a broadcast is about. A newer item with the same key replaces the older one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Key {
     Left(Uuid),
@@ -19,7 +19,7 @@ pub(super) enum Key {
     },
     NodeMeta(Uuid),
     Event(Uuid),
-    /// In foca's part of the packet.
+    /// A member's SWIM state, which is sent in foca's part of the packet.
     MemberUpdate(Uuid),
 }
 
@@ -31,7 +31,7 @@ struct Broadcast {
 pub(super) struct BroadcastQueue {
     items_max: usize,
     items: BTreeMap<Key, Broadcast>,
-    /// The least sent first.
+    /// The keys by transmissions left, so that the least sent item comes first.
     order: BTreeSet<(Reverse<u32>, Key)>,
 }
 

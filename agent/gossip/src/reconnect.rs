@@ -15,7 +15,7 @@ use uuid::Uuid;
 const PINGS_PER_PERIOD: u64 = 6;
 
 impl Gossip {
-    /// Pings a random dead member. The fewer are dead, the less likely that is.
+    /// Pings a random dead member, with a probability that rises with the ratio of dead members to live ones.
     pub(super) fn reconnect(&mut self, now: Instant) {
         let is_dead = |entry: &&Entry| !entry.is_live() && !entry.has_left() && !entry.pruned;
         let dead: Vec<Identity> = self.table.entries.values().filter(is_dead).map(|entry| entry.identity).collect();

@@ -74,7 +74,7 @@ impl Gossip {
         self.flush(now);
     }
 
-    /// This agent's own response, as the first in the list.
+    /// A list of responses that so far holds only this agent's own.
     fn own_response(&self, keys: Result<Vec<Key>, KeyringError>) -> Vec<KeyResponse> {
         vec![KeyResponse { id: self.meta.id, name: self.meta.name.clone(), keys: keys.map_err(KeyResponseError::from) }]
     }

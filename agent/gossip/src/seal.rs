@@ -32,7 +32,7 @@ pub(super) enum OpenError {
     Key,
 }
 
-/// Where an agent with keys still uses plain text, while its cluster moves to encrypted gossip.
+/// The directions in which an agent with keys still allows plain text, while its cluster moves to encrypted gossip.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Plaintext {
     pub incoming: bool,
@@ -63,7 +63,7 @@ impl Seal {
         })
     }
 
-    /// A copy that may wrap one payload, with a nonce that this one skips.
+    /// A copy for another thread, which may wrap one payload only: the original skips just that one nonce.
     pub(super) fn split(&mut self) -> Self {
         let copy = Self { keyring: self.keyring.clone(), ..*self };
         self.nonces_used = self.nonces_used.wrapping_add(1);
@@ -79,8 +79,8 @@ impl Seal {
         if self.keyring.is_empty() { HEADER } else { HEADER + NONCE + TAG }
     }
 
-    /// NIST SP 800-38D allows a nonce once per key. The first one is random over all 96 bits and the others count up
-    /// from it, so two processes collide only if their ranges overlap.
+    /// The next nonce, which must be unique per key (NIST SP 800-38D). The first is random over all 96 bits and the
+    /// others count up from it, so two processes collide only if their ranges overlap.
     fn nonce(&mut self) -> [u8; NONCE] {
         let mut wide = [0; 16];
         wide[4..].copy_from_slice(&self.seed);
@@ -93,7 +93,7 @@ impl Seal {
 
     fn header(&self, kind: Kind, sealed: bool) -> [u8; HEADER] {
         let mut header = [VERSION, kind as u8 | if sealed { SEALED } else { 0 }, 0, 0, 0, 0];
-        // A body names its datacenter and label inside, so that a refusal can name both.
+        // Only packets get the cluster's checksum. A TCP body names datacenter and label, so a refusal can show them.
         if kind == Kind::Packet {
             header[2..].copy_from_slice(&self.cluster);
         }
@@ -105,7 +105,7 @@ impl Seal {
         if self.plaintext.outgoing { self.wrap_plain(kind, payload) } else { self.wrap_encrypted(kind, payload) }
     }
 
-    /// Seals whenever there is a key.
+    /// Wraps a payload in an envelope, encrypted whenever there is a key.
     pub(super) fn wrap_encrypted(&mut self, kind: Kind, payload: &[u8]) -> Vec<u8> {
         let nonce = self.nonce();
         let header = self.header(kind, true);
@@ -116,7 +116,7 @@ impl Seal {
         }
     }
 
-    /// Never seals, even with a key: for refusals that an agent without the key must be able to read.
+    /// Wraps a payload without encryption, for refusals that an agent without the key must be able to read.
     pub(super) fn wrap_plain(&self, kind: Kind, payload: &[u8]) -> Vec<u8> {
         [self.header(kind, false).as_slice(), payload].concat()
     }

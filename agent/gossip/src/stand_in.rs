@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// Speaks for many members.
+/// Simulates the gossip of many members at one address.
 pub struct StandIns {
     seal: Seal,
     datacenter: String,

@@ -23,8 +23,8 @@ pub(super) struct Suspicion {
 }
 
 impl Suspicion {
-    /// `members` includes this agent and the suspect. In a cluster with too few members to confirm the suspicion, the
-    /// minimum applies at once.
+    /// Starts a suspicion. `members` includes this agent and the suspect. In a cluster with too few members to confirm
+    /// the suspicion, the minimum timeout applies at once.
     pub(super) fn new(identity: Identity, incarnation: u16, now: Instant, members: usize, min: Duration) -> Self {
         let confirmations_needed = if members.saturating_sub(2) < CONFIRMATIONS { 0 } else { CONFIRMATIONS };
         let min = min.mul_f64((members.max(1) as f64).log10().max(1.0));

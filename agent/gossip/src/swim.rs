@@ -36,7 +36,7 @@ pub(super) fn config(config: &GossipConfig, overhead: usize) -> foca::Config {
     foca_config.suspect_to_down_after = Duration::from_secs(3600);
     // Members are reaped here, since those that failed and those that left are kept for different times.
     foca_config.remove_down_after = None;
-    // foca would also send this notice to a member that refuted in time; ours is sent only when Down was applied.
+    // We notify members ourselves, once Down was applied; foca would also notify one that refuted in time.
     foca_config.notify_down_members = false;
     // The rest of the packet is kept for our items.
     let size_max = config.packet_size_max.saturating_sub(overhead) * 4 / 7;
@@ -49,9 +49,9 @@ pub(super) fn config(config: &GossipConfig, overhead: usize) -> foca::Config {
 pub(super) struct FocaEffects {
     sent: Vec<(Identity, Vec<u8>)>,
     timers: Vec<(Timer<Identity>, Duration)>,
-    /// foca has its first live member, and starts to probe.
+    /// Whether foca has got its first live member, and starts to probe.
     became_active: bool,
-    /// foca has rejoined after this agent was declared dead.
+    /// Whether foca has rejoined with a new identity, after this agent was declared dead.
     has_new_identity: bool,
 }
 
@@ -87,7 +87,7 @@ impl Gossip {
         }
         for (timer, after) in effects.timers {
             let after = match timer {
-                // Handled here instead: see the module documentation.
+                // foca's suspicion timer is replaced by ours, which confirmations can shorten.
                 Timer::ChangeSuspectToDown { member_id, incarnation, .. } => {
                     self.suspect(now, member_id, incarnation);
                     self.confirm_suspicion(now, member_id, incarnation, self.meta.id);
@@ -207,7 +207,7 @@ impl Gossip {
 
     /// Handles a UDP packet. An invalid one is counted and dropped.
     pub fn packet(&mut self, now: Instant, from: SocketAddr, bytes: &[u8]) {
-        // Nothing is sent before the first join is complete, and nothing after the leave was announced.
+        // Ignore packets until the first join is complete, and once the leave was announced.
         if self.phase != Phase::Present || self.is_joining() {
             return;
         }
@@ -432,7 +432,7 @@ impl Gossip {
 
     pub(super) fn handle_meta(&mut self, now: Instant, meta: &NodeMeta, rebroadcast: bool) {
         self.follow_bootstrap(now, meta.id, meta.counter, meta.lineage());
-        // Metadata may arrive before its member has evicted a dead one, so its limit is higher.
+        // Allow metadata for twice `members_max`: it may arrive before its member has evicted a dead one.
         if meta.id != self.meta.id && self.table.insert_meta(meta, self.config.members_max.saturating_mul(2)) {
             self.dirty.insert(meta.id);
             self.update_foreign(now, meta);
@@ -507,9 +507,9 @@ impl Gossip {
         self.dirty.insert(identity.id);
     }
 
-    /// If every member confirmed a suspicion only at its next probe, that would take longer the larger the cluster is.
-    /// So a few members, about twice as many as are needed, check the suspect at once; their pings also tell it of the
-    /// suspicion.
+    /// Checks a new suspect at once, with a probability at which about twice as many members do so as must confirm.
+    /// Waiting for their next probes would take longer the larger the cluster is. The pings also tell the suspect of
+    /// the suspicion.
     fn maybe_check_suspect(&mut self, now: Instant, identity: Identity, incarnation: u16) {
         let wanted = 2 * CONFIRMATIONS as u64;
         if self.rng.below(self.table.live_count() as u64) < wanted {

@@ -25,9 +25,9 @@ pub(super) struct Entry {
     pub(super) identity: Identity,
     pub(super) incarnation: u16,
     pub(super) state: State,
-    /// When it went down.
+    /// When the member went down.
     pub(super) since: Instant,
-    /// The highest counter that is known to have left.
+    /// The highest start counter with which the member is known to have left.
     pub(super) left: Option<u64>,
     /// Removed from the list, but remembered so that an outdated update does not bring it back.
     pub(super) pruned: bool,
@@ -118,7 +118,7 @@ fn rank(update: &MemberUpdate) -> (u64, std::net::SocketAddr, bool, u16, bool) {
     (identity.counter, identity.address, state == State::Down, incarnation, state == State::Suspect)
 }
 
-/// The members at one moment, for a push/pull. Taking it copies nothing, since the maps are persistent.
+/// A snapshot of the members, for a push/pull. Taking it copies nothing, since the maps share their structure.
 pub(super) struct MemberList {
     entries: OrdMap<Uuid, Entry>,
     encoded_metas: OrdMap<Uuid, Arc<[u8]>>,
@@ -135,7 +135,7 @@ impl MemberList {
         for (id, entry) in &self.entries {
             payload = wire::write_after(payload, &entry.to_row(self.now));
             if let Some(meta) = self.encoded_metas.get(id) {
-                // The last byte says whether the metadata follows.
+                // The row's last byte encodes `meta: None`. Replace it with `Some` and the metadata.
                 payload.pop();
                 payload.push(1);
                 payload.extend_from_slice(meta);
@@ -196,7 +196,7 @@ impl Table {
         MemberList { entries, encoded_metas: self.encoded_metas.clone(), now }
     }
 
-    /// The digest of those members, as of their last [`Self::refresh`].
+    /// The digest of this cluster's members, as of their last [`Self::refresh`].
     pub(super) const fn digest(&self) -> Digest {
         self.digest
     }
@@ -222,7 +222,7 @@ impl Table {
     pub(super) fn apply_update(&mut self, now: Instant, update: &MemberUpdate) -> Option<Transition> {
         let is_live = update.state() != State::Down;
         let id = update.id().id;
-        // Most updates are outdated, and a mutable look-up would copy what a list still shares.
+        // Check before `get_mut`, which copies nodes that a `MemberList` still shares: most updates are outdated.
         if self.get(id).is_some_and(|entry| rank(update) <= rank(&entry.to_update())) {
             return None;
         }

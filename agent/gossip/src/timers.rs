@@ -11,7 +11,7 @@ pub(super) enum Task {
     Foca(foca::Timer<Identity>),
     Gossip,
     PushPull,
-    /// The number of this step within the reconnect period.
+    /// Try to reach a dead member. The value numbers the attempts within one reconnect period.
     Reconnect(u32),
     Links,
     Reap,
@@ -31,7 +31,7 @@ pub(super) enum Task {
     },
     /// Request a list that was offered to a join.
     Offers,
-    /// The end of the work on a list, which began at this time.
+    /// Measure how long the work on a member list took, which began at this time.
     MeasureList(Instant),
     /// The next gossip round of a leave, with the number of rounds so far.
     LeaveRound(u32),
@@ -53,7 +53,7 @@ impl Timers {
         self.next_sequence += 1;
     }
 
-    /// Delays all tasks that may suspect a member or declare it dead alike, so that none is due before `until`.
+    /// Delays all tasks that may suspect a member or declare it dead by the same amount, so none is due before `until`.
     pub(super) fn postpone_verdicts(&mut self, until: Instant) {
         let is_verdict = |task: &Task| matches!(task, Task::Foca(_) | Task::Suspicion(_) | Task::Check(_));
         let verdicts = Vec::from_iter(self.tasks.extract_if(.., |_, task| is_verdict(task)));

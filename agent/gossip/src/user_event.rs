@@ -1,6 +1,6 @@
 //! User events: an event that is fired at one agent reaches every other agent once. Owns the format of events, their
-//! Lamport clock (Lamport 1978), and the window in which repeated events are recognised. Whether an event is meant for
-//! an agent is decided there, in `lictor_local::Heard`.
+//! Lamport clock (Lamport 1978), and the window in which repeated events are recognised. Each agent decides in
+//! `lictor_local::ReceivedEvents` whether an event is meant for it.
 //!
 //! An event is broadcast in packets, and sent in every push/pull while it is in the window. So it also reaches agents
 //! that lost every packet or were partitioned, as in Serf. An agent that has just joined adopts the clock and ignores
@@ -27,7 +27,7 @@ pub const EVENT_MAX: usize = 512;
 const RATE: usize = 64;
 /// Maximum size of a compiled filter in bytes.
 const PATTERN_MAX: usize = 1 << 16;
-/// The version of payload and filters; a later one is not understood here.
+/// The format version of an event's payload and filters. This release does not understand later ones.
 pub const VERSION: u64 = 1;
 
 /// An event before it is fired: a name, up to some 400 bytes, and regular expressions that select the nodes it is meant
@@ -108,9 +108,9 @@ impl UserEvent {
 /// What a member knows of events.
 #[derive(Debug, Default)]
 pub(super) struct Events {
-    /// The time of the next event that is fired here.
+    /// The Lamport time of the next event that is fired here.
     clock: u64,
-    /// Earlier events are ignored: they were fired before this agent joined, or have left the window.
+    /// Events before this Lamport time are ignored: they predate this agent's join, or have left the window.
     since: u64,
     known: BTreeMap<(u64, Uuid), Arc<UserEvent>>,
     /// When the latest events were fired here.
@@ -140,7 +140,7 @@ impl Events {
         Some(event)
     }
 
-    /// Another member's clock has reached `clock`.
+    /// Advances the Lamport clock to at least `clock`, and forgets the events that leave the window.
     fn advance_clock(&mut self, clock: u64) {
         self.clock = self.clock.max(clock);
         self.since = self.since.max(self.clock.saturating_sub(WINDOW));

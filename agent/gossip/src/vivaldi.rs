@@ -55,12 +55,12 @@ impl Vivaldi {
         self.coordinate
     }
 
-    /// A member is gone.
+    /// Drops the round-trip samples of a member that is gone.
     pub(super) fn forget(&mut self, id: Uuid) {
         self.samples.remove(&id);
     }
 
-    /// `id`, whose own coordinate is `other`, answered after this round trip.
+    /// Updates this agent's coordinate from a round trip to the member `id`, whose coordinate is `other`.
     pub(super) fn observe(&mut self, id: Uuid, other: &Coordinate, round_trip: Duration) {
         if round_trip > ROUND_TRIP_MAX {
             return;
@@ -70,7 +70,7 @@ impl Vivaldi {
         self.coordinate = self.updated(other, seconds).unwrap_or_else(origin);
     }
 
-    /// The median of this neighbour's latest times.
+    /// Records a round-trip time to a neighbour, and returns the median of its latest ones, in seconds.
     fn median(&mut self, id: Uuid, seconds: f64) -> f64 {
         if self.samples.len() >= NEIGHBOURS_MAX && !self.samples.contains_key(&id) {
             let some = self.rng.below(self.samples.len() as u64) as usize;

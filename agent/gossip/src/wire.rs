@@ -35,7 +35,7 @@ impl NodeMeta {
         Lineage::of_tags(&self.tags)
     }
 
-    /// Whether it is a server that has data, and so never changes its cluster.
+    /// Whether the member is a server that has a log, and so never changes its cluster.
     pub(crate) fn has_log(&self) -> bool {
         self.tags.contains_key(CLUSTER_TAG)
     }
@@ -84,9 +84,9 @@ enum ItemHead {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Left {
     pub(crate) id: Uuid,
-    /// Does not apply to later starts than this one.
+    /// The member's start counter. The leave does not apply to later starts.
     pub(crate) counter: u64,
-    /// By `force-leave`: applies only where the member is already dead.
+    /// Whether this comes from `force-leave`, which applies only where the member is already dead.
     pub(crate) forced: bool,
     /// Also remove it from the list.
     pub(crate) prune: bool,
@@ -108,7 +108,7 @@ pub struct Row {
     pub(crate) state: WireState,
     pub(crate) left: bool,
     pub(crate) pruned: bool,
-    /// How long it has been down: without this, two agents would remind each other of dead members forever.
+    /// How long the member has been down, in ms. Without it, agents would pass dead members back and forth forever.
     pub(crate) down_ms: u64,
     pub(crate) meta: Option<NodeMeta>,
 }
@@ -123,7 +123,7 @@ pub struct PushPull {
     /// The Lamport clock of events, and the events in its window.
     pub(crate) event_clock: u64,
     pub(crate) events: Vec<UserEvent>,
-    /// The rows of all other members are added when it is sent.
+    /// Whether the rows of all other members are added when the message is encoded.
     #[serde(skip)]
     pub(crate) adds_list: bool,
 }
@@ -150,13 +150,13 @@ pub enum JoinKind {
     /// The address is, or was, that of a member.
     #[default]
     Remembered,
-    /// `retry_join`.
+    /// The address is from `retry_join`.
     Configured,
-    /// The command `join`.
+    /// The address was given to the command `join`.
     Explicit,
 }
 
-/// The trailer of a member's request.
+/// The sender's context, which is appended to every request as its first trailer.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct RequestOrigin {
     pub(crate) kind: JoinKind,
@@ -165,22 +165,22 @@ pub(crate) struct RequestOrigin {
     pub(crate) has_servers: bool,
 }
 
-/// The second trailer of a join.
+/// Whether a joiner wants the member list now. Appended to a join request as its second trailer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum JoinStep {
-    /// A long list is only to be offered: the joiner may get it elsewhere.
+    /// Only offer a long list, without sending it: the joiner may get it elsewhere.
     Inquiry,
     #[default]
     List,
 }
 
-/// The second trailer of a [`Response::Wait`] to an acceptable join.
+/// An offer to send the member list later, appended to a [`Response::Wait`] for an acceptable join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Deferral {
     /// The sender, and the length of its list.
     pub(crate) member: Uuid,
     pub(crate) rows: usize,
-    /// When it expects to have time for the list.
+    /// How long until the sender expects to have time to send the list.
     pub(crate) delay: Duration,
 }
 
@@ -266,7 +266,7 @@ pub enum JoinRefused {
     Full,
     #[error("the member admits no agent from {0}: add its network to serf_lan_allowed_cidrs there")]
     Network(IpAddr),
-    /// `servers`: its live ones, if the joiner could change to it.
+    /// The member is in another cluster. `servers`: that cluster's live servers, if the joiner could move there.
     #[error("the member belongs to another cluster, {theirs}{}: correct retry_join, or move a client agent there with `lictor join`", no_servers_hint(.servers))]
     Cluster { theirs: Lineage, servers: Vec<SocketAddr> },
     #[error("the member has no cluster yet: try again when it has one")]

@@ -46,7 +46,7 @@ impl Gossip {
             }
         }
 
-        // The joiner must not leave its cluster for one that would refuse its name.
+        // Name no servers if the joiner's name is taken here, so that it does not leave its cluster in vain.
         let is_name_taken = folded(name) == folded(&self.meta.name)
             || self.table.named(name).any(|holder| holder.is_live() && holder.identity.address != state.from.address);
         let servers = self.servers().take(if is_name_taken { 0 } else { SERVERS_MAX }).collect();
@@ -80,13 +80,13 @@ impl Gossip {
     fn leads_to_successor(&self, ticket: &PendingJoin, to: SocketAddr, servers: &[SocketAddr]) -> bool {
         let history = &self.cluster.history;
         let is_last_server = history.server_addresses().any(|server| server == to);
-        // A copy for staging may get the address of one failed server. A replacement has most of its servers there.
+        // Require most of its servers among the addresses tried: a staging copy may reuse one server's address.
         let has_majority = 2 * ticket.count_failed(servers) > servers.len();
         let is_expected = match ticket.kind {
             JoinKind::Remembered => {
                 is_last_server && has_majority && history.server_addresses().all(|server| ticket.has_failed_at(server))
             }
-            // The first attempt ends before the remembered members were asked.
+            // Do not move in the first attempt, which ends before the remembered members have been tried.
             _ if !self.cluster.has_tried_join => false,
             _ if history.had_server_at(to) => is_last_server && has_majority,
             _ => has_majority || history.is_retry_join_new(),
@@ -101,7 +101,7 @@ impl Gossip {
                 || self.table.members().any(|member| member.address == *address && member.is_server())
         };
 
-        // A server that has lost its disk may have founded another cluster, while this one still has its other servers.
+        // A former server that lost its disk may have bootstrapped another cluster, while this one still has servers.
         let may_be_former = was_own(&to) || self.cluster.history.had_server_at(to);
         let may_have_servers = self.has_servers() || !self.cluster.has_tried_join;
         match ticket.kind {
@@ -110,7 +110,7 @@ impl Gossip {
             JoinKind::Configured | JoinKind::Explicit => {}
         }
 
-        // During an outage, one reused address in the list is no reason to change.
+        // If own servers may only be down, do not move just because one of the addresses was reused.
         let is_foreign = |error: &JoinError| matches!(error, JoinError::Refused(JoinRefused::Cluster { .. }));
         let may_return = ticket.failures.iter().filter(|(to, error)| !is_foreign(error) && was_own(to)).count();
         let listed = ticket.count_failed(servers);

@@ -12,13 +12,13 @@ use lictor_base::time::Instant;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// How long the offer of a busy member waits for a better one.
+/// How long a joiner waits for a better offer before it uses that of a busy member.
 const COMPARISON_TIME: Duration = Duration::from_millis(100);
 /// How long a join waits for a busy member.
 const WAIT_MAX: Duration = Duration::from_secs(600);
 
 impl Gossip {
-    /// Why an acceptable joiner does not get the list now.
+    /// Whether an acceptable joiner gets an offer or a retry-after delay instead of the member list.
     pub(super) fn defer_join(&mut self, now: Instant, step: JoinStep) -> Option<Deferral> {
         let rows = self.table.entries.len();
         let is_inquiry = step == JoinStep::Inquiry && self.has_long_list();
@@ -49,7 +49,7 @@ impl Gossip {
         }
     }
 
-    /// No list is expected from this address any more, so other offers may be used.
+    /// Notes that no list is expected from this address any more, so that other offers may be used.
     pub(super) fn release_source(&mut self, now: Instant, ticket: u64, to: SocketAddr) {
         if let Some(join) = self.joins.get_mut(&ticket) {
             join.source.take_if(|source| *source == to);
@@ -68,7 +68,7 @@ impl Gossip {
             let is_known = self.knows_list(&offer);
             let has_servers = self.has_servers();
             let Some(join) = self.joins.get_mut(&ticket) else { return };
-            // An operator may join in order to repair the list.
+            // Skip a list that is already known, except the first of an explicit join, which may be meant as a repair.
             if is_known && (join.kind != JoinKind::Explicit || join.reached > 0) {
                 join.found_servers |= has_servers;
                 self.exchange_own_rows(now, offer.member, to);
