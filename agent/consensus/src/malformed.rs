@@ -39,7 +39,7 @@ pub fn envelope(bytes: &[u8]) -> Verdict {
 }
 
 pub fn envelopes() -> Seeds {
-    let mut said = Said::new();
+    let mut said = SentMessages::new();
     for leader in [0, 1] {
         let mut engines = trio();
         elect(&mut engines, leader, &mut said);
@@ -148,9 +148,9 @@ pub fn bootstrap_message(bytes: &[u8]) -> Verdict {
     let candidates: Vec<Candidate> = (1..=3).map(candidate).collect();
     server.poll(Instant(1), &candidates[..2], &mut Rng::new(1));
     for now in [2, 60_000_000_000] {
-        said_in_bounds(&server.receive(message.clone()));
-        said_in_bounds(&server.persisted());
-        said_in_bounds(&server.poll(Instant(now), &candidates, &mut Rng::new(1)));
+        assert_few_outputs(&server.receive(message.clone()));
+        assert_few_outputs(&server.persisted());
+        assert_few_outputs(&server.poll(Instant(now), &candidates, &mut Rng::new(1)));
     }
     let _ = server.waiting();
     Ok(())
@@ -180,7 +180,7 @@ pub fn promise(bytes: &[u8]) -> Verdict {
                 Bootstrap::new(member(1), 3, Algorithm::Raft, Some(&record)).expect("what it writes it reads");
             }
         }
-        said_in_bounds(&server.persisted());
+        assert_few_outputs(&server.persisted());
     }
     let _ = server.waiting();
     Ok(())
@@ -196,7 +196,7 @@ pub fn promises() -> Seeds {
     vec![("proposed", persisted.expect("a proposer persists its promise first"))]
 }
 
-fn said_in_bounds(outputs: &[Output]) {
+fn assert_few_outputs(outputs: &[Output]) {
     assert!(outputs.len() <= 256, "{} outputs", outputs.len());
 }
 
@@ -224,7 +224,7 @@ fn engine(id: u64, count: u64) -> Raft {
     Raft::new(&found, Config::default(), Rng::new(id)).expect("a fresh start")
 }
 
-pub(super) type Said = Vec<(Peer, Peer, Envelope)>;
+pub(super) type SentMessages = Vec<(Peer, Peer, Envelope)>;
 
 /// Runs an engine until it has nothing left to send or store. Returns its messages.
 fn turns(engine: &mut impl Engine) -> Vec<(Peer, Envelope)> {
@@ -240,7 +240,7 @@ fn turns(engine: &mut impl Engine) -> Vec<(Peer, Envelope)> {
     panic!("an engine that does not come to rest");
 }
 
-pub(super) fn deliver(engines: &mut [impl Engine], record: &mut Said) {
+pub(super) fn deliver(engines: &mut [impl Engine], record: &mut SentMessages) {
     let mut post = VecDeque::new();
     for _ in 0..TURNS {
         for (from, engine) in (1..).zip(engines.iter_mut()) {
@@ -258,7 +258,7 @@ pub(super) fn deliver(engines: &mut [impl Engine], record: &mut Said) {
 }
 
 /// Makes `leader` the leader: the others do not tick.
-fn elect(engines: &mut [Raft], leader: usize, record: &mut Said) {
+fn elect(engines: &mut [Raft], leader: usize, record: &mut SentMessages) {
     for _ in 0..TICKS {
         engines[leader].tick();
         deliver(engines, record);
@@ -271,7 +271,7 @@ fn elect(engines: &mut [Raft], leader: usize, record: &mut Said) {
 
 fn leader() -> Raft {
     let mut engines = trio();
-    elect(&mut engines, 0, &mut Said::new());
+    elect(&mut engines, 0, &mut SentMessages::new());
     engines.swap_remove(0)
 }
 

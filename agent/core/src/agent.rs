@@ -224,7 +224,7 @@ impl Agent {
             }
             Event::Fetched { ticket, rows } => self.registry.fetched(now, ticket, rows),
             Event::Pushed { ticket, result } => self.registry.pushed(now, ticket, result),
-            Event::Held => self.registry.servers_away(),
+            Event::Held => self.registry.note_servers_unreachable(),
             Event::Wan(event) => {
                 if let Some(wan) = &mut self.wan {
                     wan.step(now, event, effects);

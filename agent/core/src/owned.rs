@@ -452,7 +452,7 @@ impl LocalRegistry {
     }
 
     /// Notes that no server could be reached: changes are answered at once until one can.
-    pub(crate) const fn servers_away(&mut self) {
+    pub(crate) const fn note_servers_unreachable(&mut self) {
         self.servers = ServerReachability::Unreachable;
     }
 
@@ -633,7 +633,7 @@ mod tests {
             let settings = Settings { node: Node::default(), local, sync, services: Vec::new(), checks: Vec::new() };
             let mut now = Instant(1);
             let mut registry = LocalRegistry::start(settings, None, Vec::new(), Rng::new(7), now);
-            registry.servers_away();
+            registry.note_servers_unreachable();
             registry.change(now, 1, Change::NodeMaintenance(Some(String::new())));
             assert!(!answered(&finish(&mut registry, now)));
             assert_eq!(registry.view().1.len(), 1);
@@ -656,7 +656,7 @@ mod tests {
     #[test]
     fn without_servers_changes_are_answered_at_once() {
         let (mut registry, now) = awaiting_sync();
-        registry.servers_away();
+        registry.note_servers_unreachable();
         assert!(answered(&finish(&mut registry, now)), "the one that waited");
         let spec = || {
             ServiceSpec::parse(&json!({"Name": "api", "Check": {"CheckID": "ttl", "TTL": "10s"}})).expect("a service")

@@ -15,7 +15,7 @@ use uuid::Uuid;
 const FIRST_DELAY: Duration = Duration::from_millis(500);
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Cost ratio: fetching the whole member list costs about as much as one single request per this many members.
-const MEMBERS_PER_REQUEST: usize = 128;
+const LIST_COST_RATIO: usize = 128;
 /// Bounds for the number of members that are asked one by one. If more lack metadata, a whole list is fetched.
 const REQUESTS_MIN: usize = 4;
 const REQUESTS_MAX: usize = 64;
@@ -31,7 +31,7 @@ pub(super) struct MissingMetas {
 
 /// The time until the next request for a list, which costs little in a small cluster.
 fn list_interval(retry_delay: Duration, members: usize) -> Duration {
-    if members <= MEMBERS_PER_REQUEST { retry_delay / 4 } else { retry_delay * stretch(members) }
+    if members <= LIST_COST_RATIO { retry_delay / 4 } else { retry_delay * stretch(members) }
 }
 
 impl Gossip {
@@ -58,7 +58,7 @@ impl Gossip {
         self.missing.due.retain(|id, _| table.lacks_meta(*id));
         let overdue = Vec::from_iter(self.missing.due.iter().filter(|(_, due)| **due <= now).map(|(id, _)| *id));
 
-        let requests_max = (table.entries.len() / MEMBERS_PER_REQUEST).clamp(REQUESTS_MIN, REQUESTS_MAX);
+        let requests_max = (table.entries.len() / LIST_COST_RATIO).clamp(REQUESTS_MIN, REQUESTS_MAX);
         let retry_delay = RETRY_DELAY + self.rng.span(RETRY_DELAY);
         self.missing.paused_until = now + FIRST_DELAY;
         if self.has_long_list() && self.missing.due.len() > requests_max {

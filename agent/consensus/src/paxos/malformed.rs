@@ -4,7 +4,7 @@ use super::codec::{
     Body, ElectionStatus, Entry, Header, Heartbeat, Message, Rank, Record, SnapshotHandle, Suffix, Value, Vote,
 };
 use super::{Paxos, bootstrap};
-use crate::malformed::{Said, deliver, lives_on, members};
+use crate::malformed::{SentMessages, deliver, lives_on, members};
 use crate::store::Recovered;
 use crate::{Config, Content, Engine as _, EngineId, Envelope, Refused, Snapshot};
 use bytes::Bytes;
@@ -23,7 +23,7 @@ pub fn envelope(bytes: &[u8]) -> Verdict {
         let mut engines = [1, 2, 3].map(|id| Paxos::new(&found(id, 3), Config::default()).expect("a fresh start"));
         engines[1].campaign(0, None);
         if elected {
-            deliver(&mut engines, &mut Said::new());
+            deliver(&mut engines, &mut SentMessages::new());
         } else {
             let prepare = Body::Prepare { accepted: 0, last: 1, succeeds: None };
             engines[0].step(EngineId(2), sealed(1, prepare)).expect("a sound message");

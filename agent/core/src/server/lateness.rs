@@ -17,7 +17,7 @@ const HISTORY: u16 = (1 << 10) - 1;
 /// A server counts as starved of CPU time once this many of the last ten periods were stalled.
 const STALLED_MIN: u32 = 8;
 /// Starvation ends at this many stalled periods of the last ten. A prompt server has at most this many late ones.
-const TOLERATED: u32 = 2;
+const TOLERATED_PERIODS: u32 = 2;
 
 #[derive(Debug, Default)]
 pub(super) struct LatenessMonitor {
@@ -57,7 +57,7 @@ impl LatenessMonitor {
         self.late = ((self.late << 1) | u16::from(period.delays >= length / LATE_SHARE)) & HISTORY;
         self.period = None;
         let stalled = self.stalled.count_ones();
-        self.is_starved = stalled >= STALLED_MIN || (self.is_starved && stalled > TOLERATED);
+        self.is_starved = stalled >= STALLED_MIN || (self.is_starved && stalled > TOLERATED_PERIODS);
     }
 
     pub(super) const fn is_starved(&self) -> bool {
@@ -72,7 +72,7 @@ impl LatenessMonitor {
     /// Whether this server has CPU time to spare. Far stricter than not being starved, so that servers under the same
     /// load never count as better than each other.
     pub(super) const fn is_prompt(&self) -> bool {
-        self.late.count_ones() <= TOLERATED
+        self.late.count_ones() <= TOLERATED_PERIODS
     }
 }
 

@@ -41,9 +41,9 @@ use uuid::Uuid;
 /// How long a node may be unknown to gossip before it turns critical.
 const UNKNOWN_GRACE: Duration = Duration::from_secs(60);
 /// How long a node may be unknown to gossip before the brake counts it, which needs time to collect its contacts.
-const UNKNOWN_DOUBT: Duration = Duration::from_secs(50);
+const UNKNOWN_BRAKE_AFTER: Duration = Duration::from_secs(50);
 /// Minimum time that a critical node must be unknown to gossip before it is removed, however long ago it failed.
-const DATED_GRACE: Duration = Duration::from_secs(600);
+const UNKNOWN_REMOVAL_MIN: Duration = Duration::from_secs(600);
 /// Maximum number of removed nodes whose addresses are remembered.
 const REMOVED_MAX: usize = 16_384;
 
@@ -209,7 +209,7 @@ impl Reconciler {
         // Count from the failure time in the catalog: unlike `since`, it survives elections and restarts.
         let failed_ms = store.status_since_ms(&node.name, SERF_HEALTH).unwrap_or(u64::MAX);
         let by_date = now + reap_after.saturating_sub(Duration::from_millis(self.unix_ms.saturating_sub(failed_ms)));
-        by_date.clamp(since + DATED_GRACE.min(reap_after / 8), since + reap_after)
+        by_date.clamp(since + UNKNOWN_REMOVAL_MIN.min(reap_after / 8), since + reap_after)
     }
 
     /// Begins a new term as the leader.
@@ -228,7 +228,7 @@ impl Reconciler {
 
     /// Updates the mass-failure brake. Returns whether it has changed a verdict.
     pub(super) fn update_brake(&mut self, now: Instant, unix_ms: u64, store: &Store) -> bool {
-        let overdue = self.unknown.iter().filter(|(_, node)| now.since(node.since) >= UNKNOWN_DOUBT);
+        let overdue = self.unknown.iter().filter(|(_, node)| now.since(node.since) >= UNKNOWN_BRAKE_AFTER);
         let unknown: Vec<Uuid> = overdue.filter_map(|(name, _)| store.node(name)?.id).collect();
         let rejudged = self.brake.update(now, unix_ms, &self.roster, &unknown, store);
         self.add_rejudged(&rejudged)
