@@ -5,13 +5,13 @@ use lictor_client::rows::HealthEntry;
 use lictor_client::{ClientError, Request, Response};
 use std::collections::BTreeMap;
 
-/// The instances as the agent has sent them, by bucket, each with its tag. Only buckets whose tag differs are sent again.
+/// A cached list of instances, split into buckets. The agent resends only the buckets whose tag has changed.
 #[derive(Default)]
 pub struct Buckets(BTreeMap<String, Bucket>);
 
 #[derive(Default)]
 struct Bucket {
-    /// Identifies its content. The first two characters are the bucket's number.
+    /// The version of the bucket's content. The first two characters are the bucket's number.
     tag: String,
     instances: Vec<Instance>,
 }
@@ -32,7 +32,7 @@ impl Buckets {
         request.query("lictor-buckets", self.0.values().map(|bucket| bucket.tag.as_str()).collect::<String>())
     }
 
-    /// Returns the whole list after this response. One without buckets has all instances.
+    /// Merges a response into the cache, and returns all instances. A response without buckets replaces the cache.
     pub fn apply(&mut self, response: &Response, is_remote: bool) -> Result<Vec<Instance>, ClientError> {
         let rows = response.json::<Vec<Row>>()?;
         let is_partial = response.header("x-lictor-partial").is_some();

@@ -19,7 +19,7 @@ use std::sync::Arc;
 pub enum Data {
     /// The resource does not exist.
     Missing,
-    /// The agent has refused every request so far (for intentions: lately), for this reason.
+    /// The agent has refused every request so far, for this reason. For intentions: every recent request.
     Refused(Arc<str>),
     /// Another datacenter has not responded to any request so far, for this reason.
     Unknown(Arc<str>),
@@ -50,7 +50,7 @@ pub enum Data {
     VirtualAddresses(Arc<BTreeMap<String, Ipv4Addr>>),
 }
 
-/// Whether a list may lack rows that the token may not read.
+/// Whether a list is complete, or ACLs may have filtered rows out of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Extent {
     Whole,
@@ -70,7 +70,7 @@ pub struct Registration {
     pub port: u16,
     pub tagged_addresses: BTreeMap<String, TaggedAddress>,
     pub proxy: Proxy,
-    /// Empty for a proxy that is not registered.
+    /// The proxy's datacenter. Empty for a proxy that is not registered.
     pub datacenter: String,
     #[serde(skip)]
     pub is_node_ipv6: bool,
@@ -80,12 +80,12 @@ pub struct Registration {
 }
 
 impl Registration {
-    /// Where it listens without an address of its own. Callers then use the node's.
+    /// The address on which the proxy listens if it has none registered. Callers then use the node's address.
     pub const fn wildcard(&self) -> &'static str {
         if self.is_node_ipv6 { "::" } else { "0.0.0.0" }
     }
 
-    /// The service that it acts as: a proxy's destination, or a gateway's own name.
+    /// The service whose identity the proxy has: a sidecar's destination, or a gateway's own name.
     pub fn identity(&self) -> &str {
         self.proxy.subject(&self.service)
     }
@@ -102,19 +102,19 @@ impl Registration {
         }
     }
 
-    /// Further upstreams as the agent would show them if they were registered.
+    /// Merges the central defaults into implicit `upstreams`, as the agent does for registered ones.
     pub fn merge_upstreams(
         &self,
         upstreams: Vec<Upstream>,
         defaults: &CentralDefaults,
     ) -> Result<Vec<Upstream>, Invalid> {
         let mut defaults = defaults.clone();
-        // The global protocol would override the upstream's own. The chain has the one that applies.
+        // Drop the global protocol, which would override the upstream's own. The chain has the right one.
         defaults.proxy.config.clear();
         let mut inherited = Proxy::default();
         inherited.merge(&defaults);
         let mut proxy = Proxy { upstreams, ..Proxy::default() };
-        // Then the mode was registered, which gives it a higher precedence.
+        // A gateway mode that differs from the defaults comes from the registration, and takes precedence.
         if inherited.mesh_gateway != self.proxy.mesh_gateway {
             proxy.mesh_gateway.clone_from(&self.proxy.mesh_gateway);
         }
@@ -154,7 +154,7 @@ impl Roots {
 /// The certificate of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct Leaf {
-    /// Followed by its intermediates.
+    /// The leaf certificate, followed by its intermediates.
     #[serde(rename = "CertPEM")]
     pub certificate_pem: String,
     #[serde(rename = "PrivateKeyPEM")]
@@ -169,7 +169,7 @@ impl Leaf {
     }
 }
 
-/// Sorted by address.
+/// A shared list of instances, sorted by address.
 pub type Instances = Arc<[Instance]>;
 
 /// An instance of a service as a proxy needs it: the address to connect to, its health and its weight.
@@ -180,11 +180,11 @@ pub struct Instance {
     pub port: u16,
     pub named_ports: BTreeMap<String, u16>,
     pub health: Health,
-    /// Whether it is used although it fails, because its service is below its minimum.
+    /// Whether the instance gets traffic despite failing checks, because its service has too few healthy ones.
     pub is_retained: bool,
-    /// Whether its health is only the last known one, because its datacenter's servers do not respond.
+    /// Whether `health` is only the last known value, because the servers of its datacenter do not respond.
     pub is_outdated: bool,
-    /// The weight for its health.
+    /// The load balancing weight that applies at the instance's current health.
     pub weight: u16,
     pub zone: String,
     pub meta: BTreeMap<String, String>,
@@ -236,18 +236,18 @@ impl Instance {
         }
     }
 
-    /// Whether it gets traffic. `only_passing` is that of the target's subset.
+    /// Whether the instance gets traffic. `only_passing` is the `OnlyPassing` of the target's subset.
     pub fn is_usable(&self, only_passing: bool) -> bool {
         self.is_healthy(only_passing) || (self.weight > 0 && self.is_retained)
     }
 
-    /// Whether it would get traffic without retention.
+    /// Whether the instance's health and weight qualify it for traffic, regardless of `is_retained`.
     pub fn is_healthy(&self, only_passing: bool) -> bool {
         self.weight > 0 && self.health <= if only_passing { Health::Passing } else { Health::Warning }
     }
 }
 
-/// The fields by which DNS chooses instances. `None` for a proxy or a gateway.
+/// Converts a row of the health API to a catalog row with the fields that DNS uses. `None` for a proxy or a gateway.
 pub(crate) fn catalog_row(HealthEntry { node, service, checks, retained, .. }: HealthEntry) -> Option<query::Instance> {
     let port = |Port { name, port, .. }| model::ServicePort { name, port, default: false };
     let weights = |Weights { passing, warning, .. }| model::Weights { passing, warning };
@@ -255,7 +255,7 @@ pub(crate) fn catalog_row(HealthEntry { node, service, checks, retained, .. }: H
         kind: ServiceKind::parse(&service.kind).filter(|kind| *kind == ServiceKind::Typical)?,
         name: service.name.into(),
         tags: service.tags,
-        // Only these select a port. A change of other meta must not wake every client.
+        // Keep only the keys that name a port, so that other changes of metadata wake no client.
         meta: service.meta.into_iter().filter(|(key, _)| key.starts_with("port-")).collect(),
         address: service.address,
         port: service.port,
@@ -269,7 +269,7 @@ pub(crate) fn catalog_row(HealthEntry { node, service, checks, retained, .. }: H
 
     let checks = checks.into_iter().map(|Check { id, status, .. }| model::Check { id, status, ..Default::default() });
     let failing = checks.filter(|check| check.status != Status::Passing);
-    // The catalog marks a retained instance with a check, which the API hides.
+    // Restore the marker check that the API hides. It means that the instance gets traffic although it fails.
     let marker =
         retained.map(|_| model::Check { kind: "_retained".to_owned(), status: Status::Passing, ..Default::default() });
 

@@ -23,10 +23,10 @@ use std::time::Duration;
 /// How long an agent gets for the second of the two writes that register or deregister an instance and its proxy.
 const SETTLE_TIME: Duration = Duration::from_millis(500);
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
-/// How long the first value waits for its confirmation, which may need another datacenter.
+/// Timeout of the first confirmation, which delays the watch's first value and may need another datacenter.
 const START_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Whether a service asks for direct calls. The `mesh` entry must allow them too.
+/// Whether a service's `MutualTLSMode` is `permissive`. Calls without TLS also need the `mesh` entry's consent.
 pub fn has_permissive_mode(defaults: &CentralDefaults) -> bool {
     or(&defaults.service.mutual_tls_mode, &defaults.proxy.mutual_tls_mode) == "permissive"
 }
@@ -48,16 +48,16 @@ pub struct Member {
     instance: Instance,
 }
 
-/// The instances that the proxies of a service lead to. A proxy that names none counts for each that it may mean.
+/// The instances of a service that have a proxy. A proxy without a destination ID covers all that match its port.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Proxied {
-    /// By node and ID.
+    /// The instances, by node and service ID.
     ids: BTreeSet<(String, String)>,
-    /// By node and port. The port 0 stands for all.
+    /// The instances, by node and port. Port 0 matches every port.
     ports: BTreeSet<(String, u16)>,
-    /// By host and port.
+    /// The instances, by host and port.
     addresses: BTreeSet<(String, u16)>,
-    /// A terminating gateway is the proxy of all instances.
+    /// Whether the service has a terminating gateway, which is the proxy of all its instances.
     has_gateway: bool,
 }
 
@@ -89,7 +89,7 @@ fn rows(response: &Response) -> Result<impl Iterator<Item = (HealthEntry, Row)>,
     Ok(response.json::<Vec<HealthEntry>>()?.into_iter().zip(response.json::<Vec<Row>>()?))
 }
 
-/// Decodes the instances of a service. Proxies and gateways accept only TLS, also under their own names.
+/// Decodes the instances of a service. Proxies and gateways are left out, since they accept only TLS.
 pub(crate) fn members(response: &Response, is_remote: bool) -> Result<Arc<[Member]>, ClientError> {
     let callable = rows(response)?.filter(|(entry, _)| {
         ServiceKind::parse(&entry.service.kind) == Some(ServiceKind::Typical) && entry.service.port != 0
@@ -158,10 +158,11 @@ impl Sources {
         Self { proxies: Resource::Proxies(service.to_owned(), members.remote().cloned()), members }
     }
 
-    /// Reads the candidates from the leader. The proxies come first: an instance that has lost its proxy by being deregistered
-    /// is then missing too.
+    /// Reads the candidates from the leader. Proxies are read first, so that an instance that was deregistered together
+    /// with its proxy is not taken for one without a proxy.
     async fn confirm(&self, agent: &impl Agent) -> Result<Vec<Member>, ClientError> {
-        // An anonymous caller is not told that rows are hidden, and a local token is anonymous in other datacenters.
+        // `lictor-marked` makes the response show ACL filtering even to an anonymous caller, which a local token is in
+        // other datacenters.
         let proxies = read(agent, &self.proxies, self.proxies.request().query("lictor-marked", "")).await?;
         let members = read(agent, &self.members, self.members.request()).await?;
         candidates(&members, &proxies).map_err(|reason| ClientError::Unavailable(reason.to_string()))
@@ -173,7 +174,7 @@ async fn read(agent: &impl Agent, resource: &Resource, request: Request) -> Resu
     resource.decode(&response, &mut Buckets::default())
 }
 
-/// Without a `delay`, the confirmation is the first, for which a proxy's configuration waits.
+/// Reads the candidates again after `delay`. The first read has no delay but a timeout, as the proxy waits for it.
 async fn confirmation(
     agent: &impl Agent,
     sources: Sources,
@@ -220,7 +221,7 @@ impl State {
         self.confirmed.retain(|key| keys.contains(key));
     }
 
-    /// Returns whether there is anything to confirm.
+    /// Marks the unconfirmed candidates as pending. Returns whether there are any.
     fn begin_confirmation(&mut self) -> bool {
         self.pending = &self.keys() - &self.confirmed;
         if self.pending.is_empty() {

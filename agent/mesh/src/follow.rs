@@ -83,7 +83,7 @@ impl<F: FnMut(&Resource) -> W, W: Stream<Item = Data>> SnapshotWatcher<F, W> {
         let result = assembly.snapshot(&self.source, self.is_envoy, self.snapshot.as_ref());
         let Assembly { needs, is_waiting, .. } = assembly;
 
-        // An attempt that waits for data has not seen everything that it will need.
+        // Close unused watches only after a complete attempt: one that waits for data may need more resources.
         if !is_waiting {
             self.watches.retain(|resource, _| needs.contains(resource));
             self.data.retain(|resource, _| needs.contains(resource));

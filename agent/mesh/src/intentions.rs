@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 /// Who may connect to a service. The default value denies everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Intentions {
-    /// At most one for each source, and the wildcard last. The first that matches a client decides alone. Whatever
-    /// requires a JWT has been turned into a denial.
+    /// The intentions, at most one for each source, with the wildcard last. The first that matches a client decides.
+    /// Rules that require a JWT have been turned into denials.
     pub by_source: Vec<Intention>,
     /// The decision for a client that no intention matches, and for a request that no permission matches.
     pub allows_by_default: bool,
@@ -48,12 +48,12 @@ impl Intentions {
         Self { by_source: list, allows_by_default, requires_jwt }
     }
 
-    /// The intention that decides about a client.
+    /// The intention that applies to a client service.
     pub fn of(&self, source: &str) -> Option<&Intention> {
         self.by_source.iter().find(|intention| intention.matches_source(source))
     }
 
-    /// The decision for a protocol other than HTTP, where an intention with permissions denies.
+    /// Whether `source` may connect over a protocol other than HTTP. An intention with HTTP permissions denies.
     pub fn allows_connection(&self, source: &str) -> bool {
         self.of(source).map_or(self.allows_by_default, Intention::allows_connection)
     }

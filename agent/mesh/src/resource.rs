@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-/// On responses of `connect/intentions/match`: `allow` or `deny`, for what no intention matches.
+/// The response header of `connect/intentions/match` with the default intention policy: `allow` or `deny`.
 pub const DEFAULT_POLICY_HEADER: &str = "x-lictor-default-intention-policy";
 
 /// Another datacenter, or `None` for the agent's own.
@@ -38,14 +38,14 @@ pub enum Resource {
         /// The datacenter of the targets that name none. The chain is still compiled in the agent's own.
         datacenter: Remote,
     },
-    /// With `connect`, the proxies of the service instead of the service itself.
+    /// The instances of a service, or with `connect` its proxies.
     Instances {
         service: String,
         tag: Option<Box<str>>,
         filter: String,
         connect: bool,
         datacenter: Remote,
-        /// No call leads to them, so their absence is no trouble.
+        /// Whether no route leads to these instances. If so, their absence is not reported as a missing service.
         is_idle: bool,
     },
     /// The instances of a service that have no proxy. A plain watch of it yields all instances, as [`Data::Members`].
@@ -92,7 +92,7 @@ impl Resource {
         Self::Instances { service: service.to_owned(), tag: None, filter, connect, datacenter, is_idle: false }
     }
 
-    /// The same instances, for a target that gets no traffic.
+    /// Marks a read of instances as being for a target that gets no traffic.
     pub(crate) fn idle(mut self) -> Self {
         if let Self::Instances { is_idle, .. } = &mut self {
             *is_idle = true;
@@ -100,7 +100,7 @@ impl Resource {
         self
     }
 
-    /// The other datacenter that it is read from.
+    /// The datacenter that the resource is read from, unless that is the agent's own.
     pub(crate) fn remote(&self) -> Option<&String> {
         match self {
             Self::Instances { datacenter, .. }
@@ -118,7 +118,7 @@ impl Resource {
         self.remote().is_some() || matches!(self, Self::Query(..))
     }
 
-    /// A request that does not block.
+    /// The non-blocking request that reads the resource.
     pub fn request(&self) -> Request {
         self.local_request().queries(self.remote().map(|name| ("dc", name.clone())))
     }
@@ -255,22 +255,23 @@ fn service_names(response: &Response) -> Result<BTreeSet<String>, ClientError> {
     Ok(response.json::<BTreeMap<String, IgnoredAny>>()?.into_keys().collect())
 }
 
-/// An anonymous caller is not told that rows are hidden, so the request also selects a service that always exists. The
-/// gateways of a datacenter share one name, so a list with any is whole.
+/// Converts the response to a request for the names of mesh gateways. An anonymous caller is not told about ACL
+/// filtering, so the request also selects the servers' service, which always exists. The list is complete if it has
+/// that service, or any gateway, since a datacenter's gateways share one name.
 fn gateway_names(mut names: BTreeSet<String>, extent: Extent) -> Data {
     let shows_all = names.remove(SERVERS_SERVICE) && extent == Extent::Whole;
     let extent = if shows_all || !names.is_empty() { Extent::Whole } else { Extent::Partial };
     Data::Names(Arc::new(names), extent)
 }
 
-/// Sorted, since prepared queries shuffle their results.
+/// Drops instances without a port, and sorts the rest, since prepared queries shuffle their results.
 fn instances(mut instances: Vec<Instance>) -> Instances {
     instances.retain(|instance| instance.port != 0);
     instances.sort();
     instances.into()
 }
 
-/// Accepts `null` for any field.
+/// Decodes a JSON response, and accepts `null` for any field.
 fn decode_lenient<T: DeserializeOwned>(response: &Response) -> Result<T, ClientError> {
     decode(&response.json()?)
 }

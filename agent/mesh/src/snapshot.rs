@@ -44,7 +44,7 @@ pub struct Sidecar {
     pub upstreams: Arc<[(Upstream, UpstreamConfig, Outbound)]>,
     /// The paths that are served without TLS and intentions.
     pub exposed: Arc<[ExposedPath]>,
-    /// Only for Envoy in the mode `transparent`.
+    /// The settings for transparent proxying. `None` unless the proxy is Envoy in the mode `transparent`.
     pub redirection: Option<Redirection>,
 }
 
@@ -74,7 +74,7 @@ impl Redirection {
 #[derive(Clone, Debug, PartialEq)]
 pub struct ExposedPath {
     pub definition: ExposePath,
-    /// The networks that may connect, or none if any may. The path of a check is only for the agent.
+    /// The networks that may connect; empty if any may. Only the agent may reach the path of a health check.
     pub clients: Vec<Network>,
 }
 
@@ -98,7 +98,7 @@ impl Network {
 pub struct Ingress {
     pub leaf: Arc<Leaf>,
     pub entry: Arc<IngressGateway>,
-    /// One for each listener and service, with wildcards expanded.
+    /// The services behind the gateway: one entry for each listener and service, with wildcards expanded.
     pub services: Arc<[(GatewayService, Outbound)]>,
 }
 
@@ -150,6 +150,6 @@ pub struct LinkedService {
     pub protocol: String,
     /// The service's `service-resolver` entry, or the defaults if it has none.
     pub resolver: Arc<ServiceResolver>,
-    /// By subset. The empty name has all instances.
+    /// The service's instances, by subset name. The empty name has all instances.
     pub instances: BTreeMap<String, Instances>,
 }

@@ -10,17 +10,17 @@ use lictor_client::{Agent, ClientError, ProblemLog, Response, Watch, knows_leade
 use std::time::Duration;
 
 const WAIT: &str = "50s";
-/// For prepared queries and the list of datacenters, which never block.
+/// The polling interval for prepared queries and the list of datacenters, which have no blocking queries.
 const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// Finding the names of mesh gateways costs the servers a pass over the catalog, and the names hardly ever change.
+/// The polling interval for the names of mesh gateways. They rarely change, and each read scans the catalog.
 const GATEWAY_NAMES_INTERVAL: Duration = Duration::from_secs(30);
 /// How long a proxy waits for its first response from another datacenter. Without any wait, an Envoy that reconnects
 /// would lose its working endpoints for a moment.
 const WAN_TIMEOUT: Duration = Duration::from_secs(1);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
-/// Refusals in a row after which intentions are no longer kept. They take about 10 s.
+/// Consecutive ACL denials (about 10 s of retries) after which a proxy drops its cached intentions.
 const REFUSALS_MAX: u32 = 11;
-/// Refusals in a row after which a proxy starts without an implicit upstream. They take about a second.
+/// Consecutive failures to compile a chain (about 1 s) after which a proxy starts without that implicit upstream.
 const START_REFUSALS_MAX: u32 = 4;
 
 /// The values of a resource, each different from the one before. Errors are logged and retried; the stream never ends.
@@ -45,7 +45,7 @@ impl State {
         loop {
             let result = self.read(watch).await;
             let is_refused = result.as_ref().is_err_and(|error| self.is_refusal(error));
-            // An agent that reaches no leader refuses valid tokens too.
+            // Count a refusal only if the agent knows a leader: without one, it refuses valid tokens too.
             self.refusals =
                 if is_refused && knows_leader(watch.agent()).await { self.refusals.saturating_add(1) } else { 0 };
             let data = match result {
@@ -82,7 +82,8 @@ impl State {
         watch.record(result, |response| self.decode(response))
     }
 
-    /// A client outside the mesh can start without a leader. Later reads need one, so that they never go back in time.
+    /// Whether to allow a stale read: only the first read of `Rows`, so that a client can start without a leader. Later
+    /// reads go to the leader, so that they never go back in time.
     const fn reads_stale(&self) -> bool {
         matches!(self.resource, Resource::Rows(..)) && !matches!(self.last, Some(Data::Rows(_)))
     }
@@ -95,20 +96,21 @@ impl State {
     const fn has_value(&self) -> bool {
         match self.last {
             None | Some(Data::Refused(_) | Data::Unknown(_) | Data::Failing) => false,
-            // The absence of an entry is a value too: without one, there is no snapshot that could deny.
+            // A missing config entry counts as a value. Turning it into `Refused` would block all snapshots, including
+            // those that deny traffic.
             Some(Data::Missing) => !matches!(self.resource, Resource::Registration(_)),
             Some(_) => true,
         }
     }
 
     fn decode(&mut self, response: Response) -> Result<Data, ClientError> {
-        // A proxy that has been deregistered still has its listeners, so it must still get its intentions.
+        // Keep a registration that has disappeared: its proxy still listens, and needs updates of its intentions.
         let must_exist = matches!(self.last, Some(Data::Registration(_)));
         if response.status == 404 && !must_exist {
             return Ok(Data::Missing);
         }
         let response = response.success()?;
-        // A prepared query finds nothing while the datacenter of its instances is unreachable.
+        // Keep a prepared query's last result while the datacenter that it came from is unreachable.
         if let Some(missing) = response.header("x-lictor-missing-datacenters")
             && !matches!(&self.last, Some(Data::Query { datacenter, .. }) if missing.split(',').all(|name| name != datacenter))
         {
@@ -122,7 +124,7 @@ impl State {
             tracing::info!("reading {} works again", self.resource);
         }
 
-        // A stale server may have applied old permissions, and their change would not wake a blocking query.
+        // Do not block after a stale read: it may have used old permissions, whose change wakes no blocking query.
         if self.reads_stale()
             || matches!(
                 (&self.resource, &data),
@@ -164,7 +166,7 @@ impl State {
         if self.problems.set(&reason) {
             tracing::warn!("reading {} fails and is retried: {reason}", self.resource);
         }
-        // The agent may return with other settings, such as `translate_wan_addrs`.
+        // Read all buckets again: the agent may restart with other settings, such as `translate_wan_addrs`.
         self.buckets = Buckets::default();
 
         match &self.last {

@@ -1,4 +1,4 @@
-//! Mesh gateways: those that a proxy connects to, and what one of them needs itself.
+//! Mesh gateways: the ones that a proxy connects to, and the snapshot of a mesh gateway itself.
 
 use super::{Assembly, AssemblyError, all};
 use crate::data::{Data, Extent, Health, Instance, Instances};
@@ -9,7 +9,7 @@ use lictor_catalog::model::folded;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-/// Other services may have the name of a gateway.
+/// A filter that selects mesh gateways by kind, since an ordinary service may have the same name.
 const IS_GATEWAY: &str = r#"Service.Kind == "mesh-gateway""#;
 
 impl Assembly<'_> {
@@ -25,7 +25,7 @@ impl Assembly<'_> {
         Ok(gateways.into())
     }
 
-    /// As [`Self::gateways`], or `None` if some may be unknown or hidden. That causes no warning.
+    /// As [`Self::gateways`], but returns `None`, without a warning, if the list may be incomplete.
     pub(super) fn known_gateways(&mut self, datacenter: &str) -> Result<Option<Instances>, AssemblyError> {
         let mut attempt = Assembly::new(self.data);
         let gateways = attempt.gateways(Some(datacenter));
@@ -72,7 +72,7 @@ impl Assembly<'_> {
                 let target = match (self.instances(service, &subset.filter, true, None), previous) {
                     (Ok(instances), _) if instances.is_empty() => None,
                     (Ok(instances), _) => Some(Ok(LocalTarget { instances, only_passing, connect_timeout })),
-                    // The other services must not wait for this one.
+                    // Keep the previous target, so that updates of the other services do not wait for it.
                     (Err(_), Some(previous)) => previous.services.get(&key).cloned().map(Ok),
                     (Err(failure), None) => Some(Err(failure)),
                 };
@@ -114,7 +114,7 @@ pub(super) fn with_target_health(gateways: &[Instance], target: &[Instance], onl
     let is_outdated = target.iter().any(|instance| instance.is_outdated);
     let health = |gateway: &Instance| match gateway.health {
         _ if !is_served => Health::Critical,
-        // A subset's `OnlyPassing` is about its own instances.
+        // `OnlyPassing` applies to the subset's instances, not to the gateways.
         Health::Warning => Health::Passing,
         health => health,
     };

@@ -15,13 +15,13 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
-/// The only extension that is implemented, and only for Envoy as a sidecar.
+/// The only Envoy extension that is implemented. It applies only to sidecars that run Envoy.
 pub const EXT_AUTHZ: &str = "builtin/ext-authz";
 
 /// Where a proxy's registration comes from.
 #[derive(Clone, Debug)]
 pub enum Source {
-    /// The service of the agent with this ID.
+    /// The ID of a service that is registered with the agent.
     Id(String),
     /// A proxy that is not registered. Central defaults are not merged into it.
     Value(Arc<Registration>),
@@ -60,14 +60,14 @@ mod transparent;
 pub(crate) struct Assembly<'a> {
     data: &'a HashMap<Resource, Data>,
     pub(crate) needs: HashSet<Resource>,
-    /// Whether something that it has read has not arrived yet.
+    /// Whether a resource that this attempt needs has not arrived yet.
     pub(crate) is_waiting: bool,
     warnings: Vec<String>,
     /// Whether the proxy and the `mesh` entry allow calls without TLS.
     allows_direct: bool,
-    /// How often it has read [`Data::Unknown`].
+    /// The number of reads that found [`Data::Unknown`].
     unknown_reads: usize,
-    /// How often it has read [`Data::Failing`].
+    /// The number of reads that found [`Data::Failing`].
     failing_reads: usize,
 }
 
@@ -230,11 +230,12 @@ impl<'a> Assembly<'a> {
         let upstreams = own.proxy.upstreams.iter().chain(&implicit).filter_map(|upstream| {
             let failing_reads = self.failing_reads;
             match (self.upstream(upstream, &context), previous) {
-                // Intentions, certificates and the other upstreams must not wait for this one.
+                // Keep the previous value, so that intentions, certificates and other upstreams do not wait.
                 (Err(_), Some(previous)) => {
                     previous.upstreams.iter().find(|(known, ..)| has_same_listener(known, upstream)).cloned().map(Ok)
                 }
-                // The program may never call it. A registered upstream is awaited, so that Envoy keeps its last state.
+                // Skip an implicit upstream whose chain does not compile: the application may never call it. A
+                // registered upstream is awaited, so that Envoy keeps its last state.
                 (Err(_), None) if self.failing_reads > failing_reads && !is_bound(upstream) => None,
                 (result, _) => Some(result),
             }
@@ -294,7 +295,7 @@ impl<'a> Assembly<'a> {
         Ok((upstream.clone(), settings, outbound))
     }
 
-    /// `None` if the chain may not be read.
+    /// Reads a service's discovery chain and its targets' instances. `None` if the chain is missing or refused.
     fn outbound(
         &mut self,
         service: &str,
@@ -316,7 +317,7 @@ impl<'a> Assembly<'a> {
         Ok(Some(Outbound { chain, instances: instances?, direct, unknown }))
     }
 
-    /// What a proxy connects to for this target.
+    /// The endpoints of a target: its instances, or the mesh gateways that lead to them.
     fn target(
         &mut self,
         target: &ChainTarget,
@@ -400,7 +401,7 @@ impl<'a> Assembly<'a> {
         let links = read!(self, Resource::GatewayServices(gateway.service.clone()), GatewayServices)?;
         let links = links.iter().filter(|link| link.gateway_kind == ServiceKind::TerminatingGateway.as_str());
         let services = links.map(|link| match (self.linked(link, &gateway.proxy, is_denied), previous) {
-            // The other services must not wait for this one.
+            // Keep the previous value, so that updates of the other services do not wait for it.
             (Err(None), Some(Role::Terminating(previous))) => {
                 Ok(previous.iter().find(|known| known.link.service == link.service).cloned())
             }
@@ -439,7 +440,7 @@ impl<'a> Assembly<'a> {
     }
 }
 
-/// Whether programs reach both at the same port, socket or virtual address.
+/// Whether applications reach both upstreams at the same port, socket or virtual address.
 fn has_same_listener(a: &Upstream, b: &Upstream) -> bool {
     if !is_bound(a) || !is_bound(b) {
         return a.destination_name == b.destination_name

@@ -15,7 +15,7 @@ impl Assembly<'_> {
         context: &UpstreamContext<'_>,
     ) -> Result<Instances, AssemblyError> {
         let datacenter = context.remote(&target.datacenter);
-        // A mesh gateway routes by the name in the TLS handshake.
+        // A mesh gateway routes by SNI, so it cannot carry connections without TLS.
         let has_gateway = datacenter.is_some() && !matches!(&*target.mesh_gateway.mode, "" | "none");
         let is_possible = self.allows_direct && !context.is_denied && target.peer.is_empty() && !has_gateway;
         if !is_possible || !self.is_permissive(&target.service)? {
@@ -28,7 +28,7 @@ impl Assembly<'_> {
         Ok(self.optional(instances)?.unwrap_or_default())
     }
 
-    /// A service whose defaults cannot be read is strict.
+    /// Whether a service's mutual TLS mode is `permissive`. False if its defaults cannot be read.
     fn is_permissive(&mut self, service: &str) -> Result<bool, AssemblyError> {
         match read!(self, Resource::CentralDefaults(service.to_owned()), CentralDefaults) {
             Ok(defaults) => Ok(has_permissive_mode(&defaults)),

@@ -8,9 +8,9 @@ use lictor_catalog::mesh::{Upstream, UpstreamConfig};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Each costs two blocking queries.
+/// Maximum number of implicit upstreams of a transparent proxy. Each costs two blocking queries.
 const IMPLICIT_MAX: usize = 1000;
-/// Below the 4,096 names with which a proxy can reconnect.
+/// Maximum number of Envoy clusters of a proxy. It is below the 4,096 names that an xDS reconnection may list.
 const CLUSTERS_MAX: usize = 4000;
 
 impl Assembly<'_> {
@@ -69,7 +69,7 @@ impl Assembly<'_> {
         };
         let Some(defaults) = defaults else { return Ok(Vec::new()) };
 
-        // Addresses are assigned in rising order, so a new service displaces none at the limit.
+        // At the limit, the oldest services stay: virtual addresses are assigned in rising order.
         let mut names: BTreeMap<_, _> = redirection.addresses.iter().map(|(name, address)| (*address, name)).collect();
         for address in own.proxy.upstreams.iter().filter_map(|upstream| redirection.address_of(upstream)) {
             names.remove(&address);
