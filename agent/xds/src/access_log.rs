@@ -1,4 +1,4 @@
-//! `AccessLogs` of `proxy-defaults`.
+//! Converts the `AccessLogs` setting of `proxy-defaults` to Envoy's access logs.
 
 use crate::proto::Named as _;
 use crate::proto::access_log::{

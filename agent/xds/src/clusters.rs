@@ -35,7 +35,7 @@ pub(crate) struct Protection {
     pub(crate) failures: FailureCounts,
 }
 
-/// The fields that [`PassiveHealthCheck`] lacks.
+/// The settings of Consul's `PassiveHealthCheck` that the type [`PassiveHealthCheck`] lacks.
 #[derive(Default, PartialEq, serde::Deserialize)]
 #[serde(default)]
 pub(crate) struct FailureCounts {
@@ -70,7 +70,7 @@ impl Generator<'_> {
         }
     }
 
-    /// `ids` are those of the target and of the ones that it fails over to.
+    /// Adds the cluster of the target `ids[0]`. The other `ids` are the targets that it fails over to.
     fn target_cluster(
         &mut self,
         name: String,
@@ -102,7 +102,8 @@ impl Generator<'_> {
             && protection.passive_check == PassiveHealthCheck::default()
             && protection.failures == FailureCounts::default()
         {
-            // Local instances have checks that see what this proxy sees, and an outdated failover may be down too.
+            // Eject only briefly if the instances are local, where health checks notice the same failures, or if the
+            // failover targets' health is outdated, since they may be down too.
             let is_brief =
                 target.datacenter == leaf.datacenter() || healthy.iter().all(|(_, others)| is_outdated(others));
             cluster.eject_all_unreachable(is_brief);
@@ -117,7 +118,7 @@ impl Generator<'_> {
             self.add_eds_cluster(cluster, instances, only_passing);
             return self.resources.mark_provisional(&name);
         }
-        // If a failover target has healthy instances, it is preferred to this target's retained ones.
+        // Fail over to a healthy target rather than use failing instances that were kept to meet a minimum.
         if can_fail_over && !instances.iter().any(|instance| instance.is_healthy(only_passing)) {
             let released: Vec<_> =
                 instances.iter().map(|instance| Instance { is_retained: false, ..instance.clone() }).collect();
@@ -140,7 +141,7 @@ impl Generator<'_> {
         self.add(Kind::Cluster, &cluster.name, encoded);
     }
 
-    /// The instances may have host names.
+    /// Adds a gateway's cluster: by EDS if all instances have IP addresses, otherwise by DNS.
     pub(crate) fn add_gateway_cluster(&mut self, mut cluster: Cluster, instances: &[Instance], only_passing: bool) {
         if instances.iter().all(|instance| is_ip(&instance.host)) {
             return self.add_eds_cluster(cluster, instances, only_passing);
@@ -178,13 +179,13 @@ impl Cluster {
             alt_stat_name: name.clone(),
             name,
             connect_timeout: Some(connect_timeout.unwrap_or(CONNECT_TIMEOUT).into()),
-            // Without this, Envoy uses unhealthy instances once half of them are.
+            // Turn off panic mode, in which Envoy also uses unhealthy instances once half are unhealthy.
             common_lb_config: Some(CommonLbConfig { healthy_panic_threshold: Some(Percent::default()) }),
             ..Self::default()
         }
     }
 
-    /// Gives it its endpoints directly, instead of by EDS.
+    /// Puts the endpoints into the cluster itself, instead of sending them by EDS.
     pub(crate) fn assign(&mut self, discovery_type: i32, endpoints: Vec<LbEndpoint>) {
         self.discovery_type = Some(discovery_type);
         self.load_assignment = Some(assignment(&self.name, endpoints));
@@ -234,9 +235,9 @@ impl Cluster {
         });
     }
 
-    /// By default Envoy never ejects the last instance, and so would fail over only once a health check has failed.
-    /// Only failed connections and 502 to 504 count, so that an application's own errors move no traffic. Each return
-    /// of an instance costs requests, so an ejection that is not brief has Envoy's default: 30 s, and then longer.
+    /// Lets Envoy eject even the last instance, so that it fails over before a health check has failed. Only failed
+    /// connections and 502 to 504 count, so that an application's own errors move no traffic. An ejection lasts 2 s if
+    /// `is_brief`; otherwise 30 s or more (Envoy's default), since retrying a dead instance fails requests.
     fn eject_all_unreachable(&mut self, is_brief: bool) {
         self.outlier_detection = Some(OutlierDetection {
             max_ejection_percent: Some(100),
@@ -248,8 +249,8 @@ impl Cluster {
         });
     }
 
-    /// Lets Envoy tell a lost datacenter from one that has only lost its servers. The check is a TLS handshake, so it
-    /// passes through mesh gateways.
+    /// Adds an active health check, so that Envoy can tell a lost datacenter from one that has only lost its servers.
+    /// The check is a TLS handshake, so it passes through mesh gateways.
     fn check_handshakes(&mut self) {
         self.ignore_health_on_host_removal = true;
         // A handshake shows only that the instance's proxy runs, so it must not end an ejection.
@@ -293,7 +294,8 @@ pub(crate) fn is_ip(host: &str) -> bool {
     host.parse::<IpAddr>().is_ok()
 }
 
-/// An unusable instance stays in the list, so that Envoy lets its connections finish and fails over in proportion.
+/// Converts an instance. An unusable one is marked unhealthy instead of omitted, so that Envoy lets its connections
+/// finish and fails over in proportion.
 fn endpoint(instance: &Instance, only_passing: bool) -> LbEndpoint {
     LbEndpoint {
         endpoint: Some(Endpoint { address: Some(Address::socket(&instance.host, instance.port)) }),

@@ -1,7 +1,7 @@
-//! The extension `builtin/ext-authz`, with Consul's arguments. If its server fails, traffic is denied.
+//! The extension `builtin/ext-authz`, with Consul's arguments. If the authorization server fails, traffic is denied.
 //!
-//! Open connections keep the filters of their listener. So a sidecar's HTTP listeners always have slots for it, whose
-//! content comes by ECDS. A slot without an extension allows everything.
+//! Open connections keep the filters of their listener. So a sidecar's HTTP listeners always have *slots*: placeholder
+//! filters whose content comes by ECDS. A slot without an extension allows everything.
 
 use crate::clusters::{STATIC, STRICT_DNS, is_ip};
 use crate::generator::{Generator, non_default};
@@ -23,12 +23,12 @@ use serde::Deserialize;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// A listener has at least so many slots at each stage. A further one replaces the listener.
+/// Minimum number of placeholder filters (slots) at each stage of a listener. Adding a slot replaces the listener.
 const SLOTS_MIN: usize = 2;
-/// How many slots at each stage always have content, since an older listener may have more than the current one.
+/// Minimum number of slots at each stage whose content is sent. An older listener may have more than the current one.
 const FILLED_SLOTS_MIN: usize = 8;
 
-/// Where an extension runs.
+/// The position of an authorization filter in the path of a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stage {
     BeforeIntentions,
@@ -39,7 +39,7 @@ pub(crate) enum Stage {
 impl Stage {
     const ALL: [Self; 3] = [Self::BeforeIntentions, Self::Inbound, Self::Outbound];
 
-    /// The first of `Inbound` has the filter's usual name, by which routes of a custom listener can disable it.
+    /// The name of a slot's filter. Slot 0 of `Inbound` has the standard name, so that custom routes can disable it.
     fn slot_name(self, slot: usize) -> String {
         let stage = match self {
             Self::BeforeIntentions => ".first",
@@ -96,7 +96,7 @@ struct Config {
     with_request_body: BufferSettings,
 }
 
-/// The fields for both protocols.
+/// The arguments `GrpcService` and `HttpService`, which describe the authorization server.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Server {
@@ -162,8 +162,8 @@ impl Arguments {
 }
 
 impl Generator<'_> {
-    /// Inserts a sidecar's filters of one stage before the last of `filters`, which passes traffic on. Slots are also inserted if
-    /// the extension is invalid; they deny then.
+    /// Inserts a sidecar's authorization filters of one stage before the last of `filters`, which forwards the traffic.
+    /// HTTP slots are inserted even if the extension is invalid; they then deny everything.
     pub(crate) fn add_authorization(
         &mut self,
         filters: &mut Vec<Filter>,
@@ -185,10 +185,10 @@ impl Generator<'_> {
         configs.map(drop)
     }
 
-    /// Adds the content of a sidecar's slots. Connections may still use those of a listener that is gone.
+    /// Adds the ECDS content of all slots, even unused ones: open connections may still use a removed listener.
     pub(crate) fn fill_authorization_slots(&mut self) {
         for stage in Stage::ALL {
-            // The listeners report an error.
+            // Deny everything if the extension is invalid. The error is reported when the listeners are built.
             let mut configs = self.authorization_configs(stage, true).unwrap_or_else(|_| vec![HttpRbac::denial()]);
             configs.resize(configs.len().max(FILLED_SLOTS_MIN), HttpRbac::default().pack());
             for (slot, config) in configs.into_iter().enumerate() {
@@ -201,7 +201,7 @@ impl Generator<'_> {
         }
     }
 
-    /// In the order in which they run.
+    /// The configurations of a stage's authorization filters, in the order in which they run.
     fn authorization_configs(&mut self, stage: Stage, is_http: bool) -> Result<Vec<Any>, ExtensionError> {
         let extensions = self.snapshot.registration.proxy.envoy_extensions.iter();
         let mut configs = Vec::new();
@@ -289,7 +289,7 @@ impl Generator<'_> {
 
         let address = uri.split_once("://").map_or(&**uri, |(_, address)| address).rsplit_once(':');
         let address = address.map(|(host, port)| (or(host.trim_matches(['[', ']']), "localhost"), port.parse()));
-        // The connection has no TLS.
+        // Allow only loopback addresses, since the connection has no TLS.
         let Some((host @ ("localhost" | "127.0.0.1" | "::1"), Ok(port))) = address else {
             return Err(ExtensionError::Target);
         };

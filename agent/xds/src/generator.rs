@@ -38,7 +38,7 @@ pub(crate) struct Settings {
     pub(crate) envoy_gateway_bind_tagged_addresses: bool,
     pub(crate) envoy_gateway_bind_addresses: BTreeMap<String, TaggedAddress>,
     pub(crate) envoy_gateway_no_default_bind: bool,
-    // Older names of those three.
+    // Older names of the three `envoy_gateway_*` keys above.
     envoy_mesh_gateway_bind_tagged_addresses: bool,
     envoy_mesh_gateway_bind_addresses: BTreeMap<String, TaggedAddress>,
     envoy_mesh_gateway_no_default_bind: bool,
@@ -47,7 +47,7 @@ pub(crate) struct Settings {
 pub(crate) struct Generator<'a> {
     pub(crate) snapshot: &'a Snapshot,
     pub(crate) settings: &'a Settings,
-    /// The config entries of the resources that are being added.
+    /// Names the config entries that the next resources come from, for the message about a rejection.
     pub(crate) origin: String,
     pub(crate) resources: Resources,
     /// The encoded tracing settings of all HTTP listeners.

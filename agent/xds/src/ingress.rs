@@ -17,7 +17,7 @@ use lictor_catalog::mesh::{
 use lictor_mesh::{Ingress, Outbound};
 use std::collections::BTreeSet;
 
-/// A service of one listener.
+/// A service that a listener of the ingress gateway exposes.
 struct OfferedService<'a> {
     name: &'a str,
     definition: &'a IngressService,
@@ -82,7 +82,7 @@ impl Generator<'_> {
         }
     }
 
-    /// A chain for each service with its own certificate, and one for the rest, with the names of their routes.
+    /// Builds a filter chain for each service with its own certificate, and one for the rest, with their RDS names.
     fn http_chains<'a>(
         &mut self,
         ingress: &Ingress,
@@ -100,7 +100,7 @@ impl Generator<'_> {
             let mut optional = Vec::new();
             for offer in offers {
                 let mut host = virtual_host(offer, port);
-                // Envoy would reject all hosts for a repeated domain.
+                // Drop duplicate domains, for which Envoy would reject the whole route configuration.
                 host.domains.retain(|domain| domains.insert(domain.to_ascii_lowercase()));
                 let hosts = if offer.is_plain() { &mut plain } else { &mut optional };
                 if !host.domains.is_empty() {
@@ -125,7 +125,7 @@ impl Generator<'_> {
     }
 }
 
-/// The entry and the list of services are watched separately, so only what both contain is offered.
+/// The services of a listener: those in both the config entry and the gateway's list, which are watched separately.
 fn offers<'a>(ingress: &'a Ingress, listener: &'a IngressListener) -> Vec<OfferedService<'a>> {
     let offers =
         ingress.services.iter().filter(|(link, _)| link.port == listener.port).filter_map(|(link, outbound)| {
@@ -170,7 +170,7 @@ fn own_certificate<'a>(offer: &OfferedService<'a>) -> Option<&'a SdsSource> {
     offer.definition.tls.as_ref()?.sds.as_ref().filter(|sds| !sds.cert_resource.is_empty())
 }
 
-/// Each setting comes from the service, the listener or the gateway, whichever has it first.
+/// The TLS settings of a listener. Each comes from the service, else from the listener, else from the gateway.
 fn transport(
     leaf: SdsSecretConfig,
     ingress: &Ingress,

@@ -21,7 +21,7 @@ pub(crate) const INBOUND: i32 = 1;
 pub(crate) const OUTBOUND: i32 = 2;
 const APPEND_FORWARD: i32 = 2;
 
-/// The values of Envoy's enumerations, in order.
+/// The values of Envoy's `PathWithEscapedSlashesAction`, indexed by their numbers.
 const ESCAPED_SLASHES: [&str; 5] = [
     "IMPLEMENTATION_SPECIFIC_DEFAULT",
     "KEEP_UNCHANGED",
@@ -31,11 +31,11 @@ const ESCAPED_SLASHES: [&str; 5] = [
 ];
 const UNDERSCORES: [&str; 3] = ["ALLOW", "REJECT_REQUEST", "DROP_HEADER"];
 
-/// What passes a connection on to an upstream, at any listener.
+/// The network filters that forward a connection to one upstream. Several listeners can use them.
 pub(crate) struct UpstreamFilters {
     pub(crate) name: String,
     pub(crate) filters: Vec<Filter>,
-    /// The names that they request by RDS.
+    /// The names of the route configurations that the filters request by RDS.
     pub(crate) routes: Vec<String>,
 }
 
@@ -48,8 +48,8 @@ impl Filter {
         Self::new("http.router", Any::empty("envoy.extensions.filters.http.router.v3.Router"))
     }
 
-    /// An HTTP filter that gets its content by ECDS, so that a change applies to the next request on open connections. That is
-    /// RBAC, or of the type of one of `others`. Without any, it denies.
+    /// An HTTP filter that gets its configuration by ECDS, so that a change also applies to open connections. The
+    /// configuration is RBAC, or has the type of one of `others`. Until one arrives, the filter denies everything.
     pub(crate) fn discovered(name: String, others: &[Any]) -> Self {
         let denial = HttpRbac::denial();
         let config_source = Some(ConfigSource::ads(None));
@@ -76,7 +76,7 @@ impl HttpConnectionManager {
         Filter::new("network.http_connection_manager", self.pack())
     }
 
-    /// Gives it one route directly, instead of by RDS. A rejected cluster must not get the listener rejected.
+    /// Sets one inline route, instead of RDS. Its cluster is not validated, so a bad cluster cannot fail the listener.
     pub(crate) fn with_route(self, route: Route) -> Self {
         let virtual_hosts = vec![VirtualHost::for_any_domain(&self.stat_prefix, vec![route])];
         let routes =
@@ -110,12 +110,12 @@ impl Generator<'_> {
         }
     }
 
-    /// `routes` are the names that it requests by RDS.
+    /// Adds a listener. `routes` names the route configurations that it requests by RDS.
     pub(crate) fn add_listener(&mut self, listener: &Listener, routes: Vec<String>) -> &mut EncodedResource {
         self.add_shared_listener(listener, &[], routes)
     }
 
-    /// Each of the `optional` chains, named by its service, is left out if Envoy rejects it.
+    /// Adds a listener with `optional` filter chains, keyed by service. Each is left out if Envoy rejects it.
     pub(crate) fn add_shared_listener(
         &mut self,
         listener: &Listener,
@@ -169,7 +169,7 @@ impl Generator<'_> {
         HttpConnectionManager { rds, ..self.http_manager(stat_prefix, protocol) }
     }
 
-    /// Terminates mutual TLS, enforces intentions, and passes the rest on.
+    /// A filter chain that terminates mutual TLS, enforces intentions, and forwards the allowed traffic.
     pub(crate) fn inbound_chain(
         &mut self,
         name: &str,
@@ -278,7 +278,7 @@ impl Generator<'_> {
         let number =
             |values: &[&str], name: &str| (0..).zip(values).find(|known| *known.1 == name).map_or(0, |known| known.0);
         let normalization = self.snapshot.mesh.request_normalization().cloned().unwrap_or_default();
-        // Without it, `/x/../admin` would pass an intention that denies `/admin`.
+        // Without normalization, `/x/../admin` would pass an intention that denies `/admin`.
         manager.normalize_path = Some(!normalization.insecure_disable_path_normalization);
         manager.merge_slashes = normalization.merge_slashes;
         manager.path_with_escaped_slashes_action =
@@ -293,7 +293,7 @@ pub(crate) fn upstream_stats(service: &str, datacenter: &str) -> String {
     format!("upstream.{service}.default.default.{datacenter}")
 }
 
-/// A colon would end the name in statsd.
+/// Replaces the colons in a metric name, since statsd ends a name at a colon.
 fn stat_name(name: &str) -> String {
     name.replace(':', "_")
 }

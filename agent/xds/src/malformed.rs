@@ -7,7 +7,7 @@ use crate::resources::Kind;
 use crate::{Decoder, Resources, Session, discovery};
 use lictor_base::malformed::{Seeds, Verdict};
 
-/// The bytes of a stream. A request survives encoding, and is followed by at most one response of each type.
+/// Fuzz target for a delta stream. Checks that each request round-trips, and gets at most one response of each type.
 pub fn stream(bytes: &[u8]) -> Verdict {
     let mut decoder = Decoder::default();
     let mut session = Session::default();
@@ -25,7 +25,7 @@ pub fn stream(bytes: &[u8]) -> Verdict {
     verdict
 }
 
-/// A proxy that reconnects and rejects a response.
+/// Seed input for `stream`: a proxy that reconnects and rejects a response.
 pub fn seeds() -> Seeds {
     let of =
         |kind: Kind| DeltaDiscoveryRequest { type_url: format!("{TYPE_PREFIX}{}", kind.name()), ..Default::default() };
@@ -45,7 +45,7 @@ pub fn seeds() -> Seeds {
     vec![("reconnect", requests.iter().flat_map(frame).collect())]
 }
 
-/// The bytes of a state-of-the-world stream. Any name can be parsed, and the responses end.
+/// Fuzz target for a state-of-the-world stream. Checks that parsing names is safe, and that the responses are finite.
 pub fn discovery_stream(bytes: &[u8]) -> Verdict {
     let mut session = discovery::Session::default();
     let settings = lictor_dns::Settings::default();
@@ -60,7 +60,7 @@ pub fn discovery_stream(bytes: &[u8]) -> Verdict {
     Ok(())
 }
 
-/// A gRPC client with a token.
+/// Seed input for `discovery_stream`: a gRPC client with a token.
 pub fn discovery_seeds() -> Seeds {
     let fields = [("token".to_owned(), Text { string_value: Some("secret".to_owned()) })].into();
     let node = ClientNode { metadata: Some(Metadata { fields }), ..Default::default() };

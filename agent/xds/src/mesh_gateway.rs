@@ -41,7 +41,7 @@ impl Generator<'_> {
                 listener.filter_chains.push(self.domain_chain(&stats, &domain(datacenter)));
             }
 
-            // The match keeps clients from naming the clusters of the bootstrap, such as the agent's.
+            // Accept only local SNIs, so that clients cannot reach bootstrap clusters such as the agent's.
             let mut local = self.domain_chain(&format!("mesh_gateway_local.{name}"), &own);
             let by_sni = Any::empty("envoy.extensions.filters.network.sni_cluster.v3.SniCluster");
             local.filters.insert(0, Filter::new("network.sni_cluster", by_sni));

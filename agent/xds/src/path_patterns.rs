@@ -1,7 +1,7 @@
-//! Regular expressions that judge a path as a service may read it.
+//! Regular expressions that match a request path in every way in which a service may interpret it.
 //!
-//! Services decode escapes, merge slashes and drop parameters (`;v=1`). Envoy matches only the path that it forwards, so a
-//! denial must list those spellings, and a permission that allows must exclude them.
+//! Services decode escapes, merge slashes and drop parameters (`;v=1`). Envoy matches only the path that it forwards,
+//! so a denial must list those spellings, and a permission that allows must exclude them.
 
 use regex_syntax::ParserBuilder;
 use regex_syntax::hir::{Class, Hir, HirKind, Look};
@@ -26,7 +26,7 @@ pub(crate) fn spellings_of_prefix(prefix: &str) -> String {
     spellings_of_text(prefix) + r"\C*"
 }
 
-/// Every spelling of the paths that match. Of a pattern that cannot be analysed, every path that is not plain.
+/// Every spelling of the paths that match `regex`. If it cannot be parsed: every path with `%`, `;`, `\` or `//`.
 pub(crate) fn spellings_of_regex(regex: &str) -> String {
     match parse(regex, false) {
         Some(hir) => print(&hir, true, &spellings_of_class) + &ending(),
@@ -34,7 +34,7 @@ pub(crate) fn spellings_of_regex(regex: &str) -> String {
     }
 }
 
-/// The paths that match however they are read.
+/// A pattern for the paths that match `regex` however a service decodes them.
 pub(crate) fn unambiguous(regex: &str) -> String {
     match parse(regex, false) {
         Some(hir) => print(&hir, true, &unambiguous_class),
@@ -55,7 +55,7 @@ fn parse(regex: &str, ignores_case: bool) -> Option<Hir> {
     ParserBuilder::new().unicode(false).utf8(false).case_insensitive(ignores_case).build().parse(regex).ok()
 }
 
-/// One position of a pattern.
+/// An element of a regular expression: a literal character, the end anchor or a character class.
 enum Atom {
     Literal(char),
     End,
@@ -98,7 +98,7 @@ fn print(hir: &Hir, ends_segment: bool, replace: &dyn Fn(Atom) -> String) -> Str
     }
 }
 
-/// Whether all that these parts match begins with a slash. `if_empty` applies where they match nothing.
+/// Whether every text that `parts` match begins with a slash. `if_empty` is the result for the empty text.
 fn begins_segment(parts: &[Hir], if_empty: bool) -> bool {
     let Some((first, rest)) = parts.split_first() else { return if_empty };
     let after = begins_segment(rest, if_empty);
@@ -135,7 +135,8 @@ fn spellings_of_class(atom: Atom) -> String {
     }
 }
 
-/// A hidden slash would add a segment. A parameter would cut off the rest of its segment.
+/// The pattern for an atom, without the spellings that change a path's structure: an escaped slash would add a segment,
+/// and a semicolon would cut off the rest of its segment.
 fn unambiguous_class(atom: Atom) -> String {
     let (mut ascii, has_non_ascii, ends_segment) = match atom {
         Atom::End => return "$".to_owned(),
@@ -173,7 +174,7 @@ fn code_point(literal: char) -> String {
     if literal.is_ascii_alphanumeric() { literal.into() } else { format!(r"\x{{{:X}}}", u32::from(literal)) }
 }
 
-/// `ascii` is sorted.
+/// A character class of the sorted bytes in `ascii`. `None` if there are none.
 fn set_of(ascii: &[u8]) -> Option<String> {
     let runs = ascii.chunk_by(|a, b| a + 1 == *b);
     let ranges: String = runs.map(|run| format!(r"\x{:02X}-\x{:02X}", run[0], run[run.len() - 1])).collect();

@@ -14,7 +14,7 @@ use lictor_mesh::{Intentions, Roots};
 
 const ALLOW: i32 = 0;
 
-/// An intention with permissions denies without `is_http`, and if it has an [`invalid_regex`].
+/// Converts intentions to RBAC rules. HTTP permissions become a denial if `is_http` is false or a regex is invalid.
 pub(crate) fn rules(intentions: &Intentions, roots: &Roots, is_http: bool) -> Rules {
     let allowed = |intention: &Intention| match &*intention.permissions {
         [] => intention.allows_connection().then(any).into_iter().collect(),
@@ -58,7 +58,7 @@ pub(crate) fn invalid_regex(intention: &Intention) -> Option<&String> {
     regexes(intention).find(|regex| regex_lite::Regex::new(regex).is_err())
 }
 
-/// A service in any datacenter.
+/// The principal that matches the certificates of a service in any datacenter.
 fn source(roots: &Roots, service: &str) -> Principal {
     // The service's name is percent-encoded, so the dot is the only special character, and `*` cannot occur.
     let id = roots.spiffe_id(WILDCARD, if service == WILDCARD { "" } else { service });
@@ -84,7 +84,7 @@ fn allowed_requests(permissions: &[mesh::Permission], allows_by_default: bool) -
     allowed
 }
 
-/// The requests that a permission allows, without the paths that a service might read as others.
+/// Matches the requests that a permission allows, except for paths that a service might decode to a different path.
 fn permitted(http: &HttpPermission) -> Permission {
     let mut rules = Vec::new();
     if let Some(path) = path_matcher(http).filter(|path| path.prefix.as_deref() != Some("/")) {
@@ -96,7 +96,7 @@ fn permitted(http: &HttpPermission) -> Permission {
     all(rules)
 }
 
-/// The requests that a permission denies, in every spelling.
+/// Matches the requests that a permission denies, in every spelling of the path.
 fn denied(http: &HttpPermission) -> Permission {
     let mut rules = Vec::new();
     if let Some(path) = path_matcher(http) {
@@ -120,8 +120,8 @@ fn denied(http: &HttpPermission) -> Permission {
     all(rules)
 }
 
-/// Envoy's own inversion does not match a missing header. It also joins repeated lines by commas, so that one line that
-/// matches would hide the others.
+/// Matches an inverted header condition of a denial. Envoy's own inversion does not match a missing header, and it
+/// joins repeated lines by commas, so that one matching line would hide the others.
 fn inverted(header: &HeaderMatch) -> Permission {
     let mut rules = vec![not(all(has_headers(&[HeaderMatch { invert: false, ..header.clone() }], &[])))];
     let is_partial =
@@ -153,7 +153,8 @@ fn has_headers(headers: &[HeaderMatch], methods: &[String]) -> Vec<Permission> {
     matchers.map(|header| Permission { header: Some(header), ..Permission::default() }).collect()
 }
 
-/// Envoy 1.36 matches the lines of a repeated header only joined by commas, so a second line would defeat a denial.
+/// Rewrites a condition to match any line of a repeated header. Envoy 1.36 joins the lines by commas, so a second line
+/// would otherwise evade a denial.
 fn in_any_line(header: &HeaderMatch) -> Option<HeaderMatch> {
     let HeaderMatch { name, exact, prefix, suffix, regex, .. } = header;
     let literal = |text| format!("(?{}:{})", if header.ignore_case { "i" } else { "" }, regex_lite::escape(text));

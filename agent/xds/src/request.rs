@@ -5,9 +5,9 @@ use crate::resources::enforces_intentions;
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use prost::Message;
 
-/// A flag for compression and a length.
+/// Length of a gRPC message's header, in bytes: a compression flag and the message's length.
 const PREFIX: usize = 5;
-/// In bytes. The largest request names each resource of a type, with its version.
+/// Maximum size of a request, in bytes. The largest one names each resource of a type, with its version.
 const REQUEST_MAX: usize = 1 << 20;
 
 /// Why a stream is ended.
@@ -34,7 +34,7 @@ pub enum RequestError {
 pub struct Request(pub(crate) DeltaDiscoveryRequest);
 
 impl Request {
-    /// Only what [`Session::close_to_clients`](crate::Session::close_to_clients) needs, for a proxy that is not authorized.
+    /// Strips an unauthorized proxy's request to the fields that `Session::close_to_clients` needs.
     #[must_use]
     pub fn restricted(self) -> Self {
         const LISTENERS_MAX: usize = 16;
@@ -60,7 +60,7 @@ impl Request {
 pub struct Decoder(BytesMut);
 
 impl Decoder {
-    /// Call [`Self::request`] until it returns `None` before pushing more.
+    /// Appends bytes of the stream. Call [`Self::request`] until it returns `None` before pushing more.
     pub fn push(&mut self, bytes: &[u8]) {
         self.0.extend_from_slice(bytes);
     }
@@ -86,7 +86,7 @@ impl Decoder {
         let decoded = M::decode(&self.0[PREFIX..PREFIX + length]);
         self.0.advance(PREFIX + length);
         if self.0.is_empty() {
-            // Envoy's first request is far larger than the later ones.
+            // Free the buffer: Envoy's first request is far larger than the later ones.
             self.0 = BytesMut::new();
         }
         decoded.map(Some).map_err(|error| RequestError::Undecodable(error.to_string()))

@@ -15,10 +15,10 @@ use std::ops::Range;
 /// The prefix of the version of a listener that enforces intentions. It identifies such a listener when its proxy
 /// reconnects.
 const INTENTIONS_MARK: char = 'i';
-/// How many choices of one or two more services are left out in turn, before all are.
+/// Maximum number of variants that omit one or two more services from a rejected resource, before one omits all.
 const OMISSIONS_MAX: usize = 256;
 
-/// A proxy that comes from Consul has no marked version.
+/// Whether a listener enforces intentions. One that Consul configured has no marked version, so its name is tested too.
 pub(crate) fn enforces_intentions(name: &str, version: &str) -> bool {
     version.starts_with(INTENTIONS_MARK) || name.starts_with("public_listener:")
 }
@@ -63,13 +63,13 @@ impl Kind {
     }
 }
 
-/// What is sent of a resource.
+/// The form in which a resource is sent: complete, or reduced after Envoy has rejected it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Variant {
     Whole,
-    /// An index of [`EncodedResource::fallbacks`].
+    /// The simpler message at this index of [`EncodedResource::fallbacks`].
     Fallback(usize),
-    /// Without the parts of these services.
+    /// The resource without the filter chains or virtual hosts of these services.
     Without(BTreeSet<String>),
 }
 
@@ -79,17 +79,17 @@ pub(crate) struct EncodedResource {
     /// A hash of the message, which is the same after a restart.
     pub(crate) version: String,
     pub(crate) message: Any,
-    /// The names of its endpoints or routes.
+    /// The names of the endpoint lists or route configurations that the resource refers to.
     pub(crate) children: Vec<String>,
     /// The config entries to correct if it is rejected.
     pub(crate) origin: String,
-    /// Whether it is removed once all variants are rejected, as its last version may allow more.
+    /// Whether to remove the resource if Envoy rejects all variants, since its previous version may allow more traffic.
     pub(crate) restricts: bool,
-    /// Whether the proxy keeps a version from an earlier stream instead, as this one is made without knowing the instances.
+    /// Whether this was built before the instances were known. A proxy that reconnects then keeps its own version.
     pub(crate) is_provisional: bool,
-    /// Whether it may name a cluster, and so must not precede that.
+    /// Whether the resource may refer to a cluster, and so must be sent after the clusters.
     pub(crate) needs_clusters: bool,
-    /// Whether requests in progress still use it when no other resource names it any more.
+    /// Whether to delay the removal of this cluster, since requests in progress may still use it.
     pub(crate) is_removed_late: bool,
     /// The byte range of each service in `message`. Any of them can be left out without affecting the others.
     parts: Vec<(String, Range<usize>)>,
@@ -102,7 +102,7 @@ impl EncodedResource {
         Self::with_parts(message, [])
     }
 
-    /// Each part is a message that adds to the lists of the first: protobuf merges what is concatenated.
+    /// Encodes `common`, then one optional message for each service. Protobuf merges them by joining their lists.
     pub(crate) fn with_parts<'a, M: Named>(common: &M, parts: impl IntoIterator<Item = (&'a str, M)>) -> Self {
         let mut value = common.encode_to_vec();
         let append = |(service, part): (&str, M)| {
@@ -114,7 +114,7 @@ impl EncodedResource {
         Self { parts, ..Self::raw(M::NAME, value) }
     }
 
-    /// An encoded message of this type.
+    /// A resource from a message that is already encoded. `name` is its protobuf type.
     pub(crate) fn raw(name: &str, value: Vec<u8>) -> Self {
         let mut hasher = DefaultHasher::new();
         hasher.write(&value);
@@ -129,10 +129,10 @@ impl EncodedResource {
         self.version.insert(0, INTENTIONS_MARK);
     }
 
-    /// The variant with this number. Each is sent if Envoy rejects the one before. `omitted` are the services that the
-    /// last accepted variant lacks.
+    /// The variant to send in attempt `number`; each follows the rejection of the one before. `omitted` are the
+    /// services that the last accepted variant lacks.
     ///
-    /// A rejected variant interrupts no service, while an accepted one applies. So those that omit less come first.
+    /// Variants that omit less come first: a rejection changes nothing, but an accepted omission interrupts a service.
     pub(crate) fn variant(&self, number: usize, omitted: &BTreeSet<String>) -> Option<Variant> {
         let services: BTreeSet<_> = self.parts.iter().map(|(service, _)| service).collect();
         let (old, others): &(Vec<_>, Vec<_>) = &services.into_iter().partition(|service| omitted.contains(*service));
@@ -177,7 +177,7 @@ impl EncodedResource {
         Resource { name: name.to_owned(), version: self.version_of(variant), resource: Some(message) }
     }
 
-    /// What the proxy does with this variant, or with none.
+    /// Describes, for messages, what happens if the proxy is sent `variant`. `None` means that no variant is left.
     pub(crate) fn effect(&self, variant: Option<&Variant>) -> String {
         match variant {
             Some(Variant::Fallback(index)) => self.fallbacks[*index].0.to_owned(),

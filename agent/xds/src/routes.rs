@@ -29,7 +29,7 @@ macro_rules! modify_headers {
 pub(crate) use modify_headers;
 
 impl Generator<'_> {
-    /// Each of the `optional` hosts is left out if Envoy rejects it.
+    /// Adds a route configuration. Each of the `optional` hosts is left out if Envoy rejects it.
     pub(crate) fn add_routes(&mut self, name: &str, virtual_hosts: Vec<VirtualHost>, optional: &[VirtualHost]) {
         let validate_clusters = non_default(self.snapshot.mesh.validate_clusters);
         let routes = RouteConfiguration { name: name.to_owned(), virtual_hosts, validate_clusters };
@@ -53,7 +53,7 @@ impl Route {
 }
 
 impl RouteAction {
-    /// Without a timeout: Envoy's default would cut every response off after 15 s.
+    /// An action that forwards to `cluster` without a timeout. Envoy's default would end every response after 15 s.
     pub(crate) fn to(cluster: String) -> Self {
         Self { cluster: Some(cluster), timeout: Some(Duration::default()), ..Self::default() }
     }
@@ -82,7 +82,7 @@ pub(crate) fn chain_routes(chain: &Chain) -> Vec<Route> {
     routes.collect()
 }
 
-/// The cluster of a chain that is used without routes: that of its default route, and of its largest split.
+/// The one cluster for a discovery chain without HTTP routing: found by following default routes and largest splits.
 pub(crate) fn only_cluster(chain: &Chain) -> Option<String> {
     let mut nodes = std::iter::successors(chain.nodes.get(&chain.start_node), |node| {
         let largest = || node.splits.iter().max_by_key(|split| split.weight.0).map(|split| &split.next_node);
@@ -119,12 +119,12 @@ fn action(chain: &Chain, node: &ChainNode) -> RouteAction {
     RouteAction { weighted_clusters, timeout, hash_policy, ..RouteAction::default() }
 }
 
-/// Only a positive value sets a timeout.
+/// Converts a request timeout. Zero and negative values mean no timeout.
 pub(crate) fn request_timeout<const TEXT: bool>(value: SignedDuration<TEXT>) -> Duration {
     timeout(value).unwrap_or_default()
 }
 
-/// Zero leaves what applies otherwise, and a negative value turns the timeout off.
+/// Converts an optional timeout. Zero yields `None` (not set), and a negative value turns the timeout off.
 fn timeout<const TEXT: bool>(value: SignedDuration<TEXT>) -> Option<Duration> {
     non_default(value).map(|value| value.get().unwrap_or_default().into())
 }

@@ -30,7 +30,7 @@ impl<'a> Generator<'a> {
         exposed.iter().for_each(|path| self.expose(path));
 
         let mut ordered = Vec::from_iter(upstreams.iter());
-        // The first upstream that needs a cluster sets its limits. An implicit one must not do so for another service.
+        // The first upstream to use a cluster sets its limits, so implicit ones that lead to other services go last.
         ordered.sort_by_key(|(upstream, _, Outbound { chain, .. })| {
             !is_bound(upstream) && chain.targets.values().any(|target| target.service != upstream.destination_name)
         });
@@ -119,7 +119,7 @@ impl<'a> Generator<'a> {
         self.add_listener(&listener, Vec::new()).mark_intentions();
     }
 
-    /// Returns its filters, unless it gets no traffic or has a custom listener.
+    /// Adds the resources of an upstream. Returns its filters, unless it gets no traffic or has a custom listener.
     fn upstream(
         &mut self,
         upstream: &Upstream,
@@ -239,7 +239,7 @@ impl<'a> Generator<'a> {
     }
 }
 
-/// Names its listener and its routes.
+/// The name of an upstream's listener and route configuration.
 fn upstream_name(upstream: &Upstream) -> String {
     let Upstream { destination_type, destination_name: name, destination_peer, datacenter, .. } = upstream;
     let name = if upstream.is_service() { name.clone() } else { format!("{destination_type}:{name}") };

@@ -21,9 +21,9 @@ const TLS_1_3: i32 = 4;
 const SDS_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Generator<'_> {
-    /// For a listener that accepts the services of the mesh.
+    /// The mutual TLS settings of a listener that accepts the services of the mesh.
     pub(crate) fn inbound_tls(&mut self, leaf: &Leaf, protocol: &str) -> TransportSocket {
-        // The CA also signs for agents, with DNS names of their choice, which RBAC would take for a principal.
+        // Require a SPIFFE ID: the CA also signs agents' DNS names, which RBAC would take for a principal.
         let prefix = format!("spiffe://{}/ns/", self.snapshot.roots.trust_domain);
         let services = StringMatcher { prefix: Some(prefix), ..StringMatcher::default() };
         let limits = self.snapshot.mesh.tls.as_ref().and_then(|tls| tls.incoming.as_ref());
@@ -43,11 +43,11 @@ impl Generator<'_> {
         socket(&DownstreamTlsContext { common_tls_context: Some(context), require_client_certificate: Some(true) })
     }
 
-    /// For the cluster of a target.
+    /// The mutual TLS settings of a target's cluster.
     pub(crate) fn outbound_tls(&mut self, leaf: &Leaf, target: &ChainTarget) -> TransportSocket {
         let identity = StringMatcher::equal_to(self.snapshot.roots.spiffe_id(&target.datacenter, &target.service));
         let limits = self.snapshot.mesh.tls.as_ref().and_then(|tls| tls.outgoing.as_ref());
-        // The roots are inline, as in Consul: the change of a cluster ends no connection.
+        // The roots are inline, as in Consul. SDS is not needed, since changing a cluster closes no connection.
         let validation_context = Some(validation(inline(&self.snapshot.roots.pem()), identity));
         let context = CommonTlsContext { validation_context, ..self.mutual(leaf, limits) };
         socket(&UpstreamTlsContext { common_tls_context: Some(context), sni: target.sni.clone() })
@@ -66,18 +66,18 @@ impl Generator<'_> {
         self.add_secret(name, || Secret { tls_certificate: Some(certificate(leaf)), ..Secret::default() })
     }
 
-    /// Unlike a change of a listener, that of a secret ends no connection.
+    /// Adds an SDS secret, and returns a reference to it. Unlike a listener's, its changes close no connection.
     fn add_secret(&mut self, name: String, secret: impl FnOnce() -> Secret) -> SdsSecretConfig {
         if !self.resources.all(Kind::Secret).contains_key(&name) {
             let encoded = EncodedResource::new(&Secret { name: name.clone(), ..secret() });
             "the CA's configuration".clone_into(&mut self.add(Kind::Secret, &name, encoded).origin);
         }
-        // With another source, Envoy would forget the secret without requesting it again.
+        // Keep this source constant: if it changed, Envoy would forget the secret without requesting it again.
         SdsSecretConfig { name, sds_config: Some(ConfigSource::ads(None)) }
     }
 }
 
-/// For a listener of an ingress gateway: with a certificate from an SDS server, or else with the gateway's own.
+/// The TLS settings of an ingress listener, with a certificate from an SDS server or else the gateway's own.
 pub(crate) fn ingress(
     leaf: SdsSecretConfig,
     sds: Option<&SdsSource>,
@@ -93,7 +93,7 @@ pub(crate) fn ingress(
     socket(&DownstreamTlsContext { common_tls_context: Some(context), require_client_certificate: None })
 }
 
-/// From a terminating gateway to a service, if its link names a CA. The files are on the gateway's machine.
+/// The TLS settings from a terminating gateway to a service; `None` without a CA file. Paths are on the gateway's host.
 pub(crate) fn external(link: &GatewayService) -> Option<TransportSocket> {
     let file =
         |path: &str| (!path.is_empty()).then(|| DataSource { filename: Some(path.to_owned()), inline_string: None });

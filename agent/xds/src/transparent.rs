@@ -14,11 +14,11 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 const ORIGINAL_DESTINATION: &str = "original-destination";
-/// What never passes through: virtual addresses, and the listener's own, to which it would connect without end.
+/// Destinations that are never passed through: virtual addresses, and the listener's own, which would cause a loop.
 const CLOSED_NETWORKS: [(Ipv4Addr, u32); 2] = [(Ipv4Addr::new(240, 0, 0, 0), 4), (Ipv4Addr::LOCALHOST, 32)];
-/// As long as Linux tries.
+/// The connect timeout for addresses outside the mesh. It equals Linux's default.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(130);
-/// Earlier than clouds' NAT gateways forget an idle connection, which is after four minutes or more.
+/// TCP keepalive that starts before cloud NAT gateways drop an idle connection, which takes four minutes or more.
 const KEEPALIVE: TcpKeepalive = TcpKeepalive { keepalive_time: Some(180) };
 
 impl Generator<'_> {
@@ -45,7 +45,7 @@ impl Generator<'_> {
         let routes = upstreams.values().flat_map(|upstream| upstream.routes.clone()).collect();
         let encoded = self.add_shared_listener(&listener, &chains, routes);
 
-        // A proxy that loses its token cannot learn of `MeshDestinationsOnly`, so it must lose this listener too.
+        // Have this listener removed when the proxy's token is revoked: it could not learn of `MeshDestinationsOnly`.
         if passes_through {
             encoded.mark_intentions();
         }
@@ -69,7 +69,7 @@ impl Generator<'_> {
             discovery_type: Some(ORIGINAL_DST),
             lb_policy: CLUSTER_PROVIDED,
             circuit_breakers: Some(CircuitBreakers { thresholds }),
-            // The program's own probes end at the proxy, so only these find a peer that has vanished.
+            // The application's keepalive probes end at the proxy, so the proxy must detect a dead peer.
             upstream_connection_options: Some(UpstreamConnectionOptions { tcp_keepalive: Some(KEEPALIVE) }),
             ..Cluster::new(ORIGINAL_DESTINATION.to_owned(), Some(CONNECT_TIMEOUT))
         });
@@ -77,7 +77,7 @@ impl Generator<'_> {
     }
 }
 
-/// The longest prefix wins. A chain without filters closes its connections.
+/// A filter chain for a destination network. The longest prefix wins; a chain without filters closes its connections.
 fn network_chain(address: Ipv4Addr, bits: u32, filters: Vec<Filter>) -> FilterChain {
     let prefix_ranges = vec![CidrRange { address_prefix: address.to_string(), prefix_len: Some(bits) }];
     let filter_chain_match = Some(FilterChainMatch { prefix_ranges, ..FilterChainMatch::default() });

@@ -22,7 +22,8 @@ use std::net::{IpAddr, SocketAddr};
 pub(super) const ENDPOINTS_MAX: usize = 10_000;
 const LABEL_MAX: usize = 64;
 
-/// A closed listener matches no call, but still names its cluster, so that the client stays subscribed to the endpoints.
+/// The API listener of a target. With `is_closed` its route matches no call, but still names the cluster, so that the
+/// client stays subscribed to the endpoints.
 pub(super) fn listener(name: &str, is_closed: bool) -> Any {
     let prefix = if is_closed { "/lictor.NoEndpoints/" } else { "" };
     let route = Route {
@@ -61,7 +62,7 @@ pub(super) fn cluster(name: &str) -> Any {
     cluster.pack()
 }
 
-/// Where the calls for a target go. By default nowhere, so that they fail at once.
+/// The endpoints of a target. The default value has none, so that calls fail at once.
 #[derive(Debug, Default)]
 pub struct Endpoints {
     pub(super) groups: Vec<LocalityLbEndpoints>,
@@ -79,12 +80,12 @@ impl Endpoints {
         let mut usable: Vec<_> =
             selected.into_iter().filter_map(|(instance, port)| Some((address(&instance, port)?, instance))).collect();
         let omitted = count - usable.len();
-        // DNS lists the weight 0 last, and xDS forbids it.
+        // xDS forbids the weight 0, which DNS lists last. Use such instances only if there are no others.
         let has_weight = usable.iter().any(|(_, instance)| instance.weight() > 0);
         usable.retain(|(_, instance)| instance.weight() > 0 || !has_weight);
         let zone = preferred_zone(usable.iter().map(|(_, instance)| instance), settings);
         let priority = |instance: &Instance| u32::from(zone.is_some_and(|zone| !is_in(instance, zone)));
-        // Of equal addresses the best stays, so that priority 0 is never left empty.
+        // Of duplicate addresses keep the one with the best priority and weight, so that priority 0 is never empty.
         usable.sort_by_key(|(address, instance)| (priority(instance), Reverse(instance.weight()), *address));
         let mut seen = BTreeSet::new();
         usable.retain(|(address, _)| seen.insert(*address));
@@ -111,7 +112,8 @@ impl Endpoints {
     }
 }
 
-/// gRPC obeys only the weights of groups, and Envoy only those of endpoints, so each weight has its own group.
+/// The key by which endpoints are grouped into xDS localities. It includes the weight, because gRPC obeys only the
+/// weights of localities, and Envoy only those of endpoints.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Group {
     priority: u32,
@@ -129,7 +131,7 @@ impl Group {
             load_balancing_weight: Some(weight),
         };
         LocalityLbEndpoints {
-            // Two zones can have one label, and Java loses a locality that is in two priorities.
+            // `sub_zone` makes the locality unique: grpc-java loses one that appears in two priorities.
             locality: Some(Locality { region, zone, sub_zone: format!("priority-{priority}-weight-{weight}") }),
             lb_endpoints: addresses.iter().map(endpoint).collect(),
             load_balancing_weight: Some(addresses.iter().map(|_| weight).sum()),
@@ -138,7 +140,7 @@ impl Group {
     }
 }
 
-/// Most clients reject a response that has a host name.
+/// The socket address of an instance. `None` for a host name, which makes most clients reject the response.
 fn address(instance: &Instance, port: u16) -> Option<SocketAddr> {
     let host = if instance.service.address.is_empty() { &instance.node.address } else { &instance.service.address };
     let ip = host.trim_matches(['[', ']']).parse::<IpAddr>().ok()?.to_canonical();
@@ -153,7 +155,7 @@ fn is_in(instance: &Instance, zone: &model::Locality) -> bool {
     locality(instance).is_some_and(|locality| locality.is_in(zone))
 }
 
-/// The agent's zone, if DNS would move its instances to the front.
+/// The agent's zone, if DNS would list the instances in that zone first.
 fn preferred_zone<'a, 's>(
     instances: impl Iterator<Item = &'a Instance>,
     settings: &'s Settings,
@@ -165,7 +167,7 @@ fn preferred_zone<'a, 's>(
     is_in(instances.first()?, own).then_some(own)
 }
 
-/// Clients join the parts of a locality into keys and metric names.
+/// Shortens and sanitizes a region or zone, since clients use it in keys and metric names.
 fn label(text: &str) -> String {
     text.chars().take(LABEL_MAX).map(|c| if c.is_ascii_alphanumeric() { c } else { '-' }).collect()
 }

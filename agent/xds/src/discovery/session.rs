@@ -14,21 +14,22 @@ use std::sync::Arc;
 
 /// Maximum number of subscribed names for each resource type.
 pub(super) const NAMES_MAX: usize = 1024;
-/// In bytes: a domain name and a port.
+/// Maximum length of a resource name, in bytes: enough for a domain name and a port.
 pub(super) const NAME_MAX: usize = 260;
-/// In characters.
+/// Maximum stored length of a client's reason for a rejection, in characters.
 const REASON_MAX: usize = 400;
 const ID_MAX: usize = 100;
 
 #[derive(Default)]
 struct Subscription {
-    /// Only for endpoints, while they are known and not sent. Listeners and clusters follow from their names.
+    /// The encoded endpoints that wait to be sent. Listeners and clusters are built from their names instead.
     content: Option<Any>,
     /// A hash of the known endpoints, so that they need not be stored for each stream.
     digest: Option<u64>,
-    /// Whether it is a listener that grpc-java has from an earlier stream. It may be closed, so it waits for the endpoints.
+    /// Whether grpc-java has this listener from an earlier stream. If so, it is sent only once the endpoints are known,
+    /// since they decide whether it matches calls.
     is_resumed: bool,
-    /// Whether the last known endpoints close the listener of this name.
+    /// Whether the listener of this name must match no call, because grpc-java was last given no endpoints.
     closes_listener: bool,
     /// The nonce under which the present content was sent.
     sent: Option<u64>,
@@ -42,14 +43,15 @@ type Subscriptions = BTreeMap<String, Subscription>;
 pub struct Session {
     decoder: Decoder,
     token: Option<Secret>,
-    /// `node.id`
+    /// The client's `node.id`.
     client: String,
-    /// gRPC has no clusters that wait for their endpoints after a change.
+    /// Whether the client is a gRPC library. Unlike Envoy, it does not wait for endpoints after a cluster changes.
     is_grpc: bool,
-    /// grpc-java goes on calling its old instances when it is sent none, so its listener is closed too.
+    /// Whether the client is grpc-java, which keeps calling its old instances after an empty list of endpoints. It is
+    /// therefore also sent a listener that matches no call.
     is_java: bool,
-    /// How many responses with endpoints have no request after them yet. Nonces cannot tell: Envoy sends its latest one
-    /// with every request that it has queued.
+    /// The number of endpoint responses that no request has followed yet. Nonces cannot show this: Envoy sends its
+    /// latest nonce with every request that it has queued.
     unacknowledged: usize,
     /// The names whose endpoints the client has from an earlier stream.
     resumed: BTreeSet<String>,
@@ -101,7 +103,7 @@ impl Session {
         };
         let is_endpoints = kind == Some(Kind::Endpoints);
 
-        // A changed cluster repeats the last request, and is inactive until it gets a response ("Resource warming").
+        // After a cluster changes, Envoy repeats its last request and waits for a response ("Resource warming").
         let is_reply = is_endpoints && !response_nonce.is_empty();
         let is_warming = is_reply && self.unacknowledged == 0 && !self.is_grpc && error_detail.is_none();
         self.unacknowledged = self.unacknowledged.saturating_sub(is_reply.into());
@@ -173,7 +175,7 @@ impl Session {
     /// The next response, in gRPC's framing.
     pub fn response(&mut self) -> Option<Bytes> {
         let nonce = self.nonce + 1;
-        // Endpoints come first, so that a listener never reopens to old ones.
+        // Send endpoints first, so that a listener never starts to match calls again with old endpoints.
         let due = self
             .endpoints
             .values_mut()

@@ -8,13 +8,13 @@ use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::sync::{LazyLock, Mutex};
 
-/// Total length of the cached texts, in bytes.
+/// Total length of the cached JSON texts, in bytes, above which the cache is cleared.
 const CACHE_MAX: usize = 8 << 20;
 
 static TYPES: LazyLock<DescriptorPool> = LazyLock::new(|| {
     DescriptorPool::decode(&include_bytes!("envoy.binpb")[..]).expect("the descriptors are a constant")
 });
-/// Each conversion orders its maps differently, which would give an unchanged resource a new version.
+/// Converted messages, by type and JSON text. Converting again would reorder maps, and so change a resource's version.
 static CACHE: LazyLock<Mutex<HashMap<(&str, String), DynamicMessage>>> = LazyLock::new(Mutex::default);
 
 pub(super) fn parse(name: &'static str, text: &str) -> Result<DynamicMessage, OverrideError> {
@@ -42,7 +42,7 @@ pub(super) fn decode(name: &'static str, bytes: &[u8]) -> Result<DynamicMessage,
     Ok(DynamicMessage::decode(TYPES.get_message_by_name(name).ok_or(OverrideError::Type(name))?, bytes)?)
 }
 
-/// Leaves the types of extensions to Envoy, which converts a `TypedStruct` itself.
+/// Wraps extensions of unknown types in a `TypedStruct`, which Envoy converts itself.
 fn wrap_unknown(value: &mut Value) {
     let name = value.get("@type").and_then(Value::as_str).and_then(|url| url.rsplit('/').next());
     let is_struct = name.is_some_and(|name| name.ends_with(".TypedStruct"));

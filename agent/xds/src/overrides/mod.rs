@@ -68,7 +68,7 @@ fn http_manager(chain: &mut DynamicMessage) -> Option<&mut Bytes> {
 
 impl Generator<'_> {
     fn parse_override(&self, name: &'static str, text: &str) -> Result<DynamicMessage, OverrideError> {
-        // Otherwise its own endpoints would undo the denial.
+        // An unsupported extension denies traffic by removing endpoints. An override could bring its own, so refuse it.
         let mut extensions = self.snapshot.registration.proxy.envoy_extensions.iter();
         if extensions.any(|extension| extension.name != EXT_AUTHZ && extension.may_restrict()) {
             Err(OverrideError::Denied)
@@ -90,7 +90,7 @@ impl Generator<'_> {
         Ok(encoded)
     }
 
-    /// `inbound` is given for the public listener.
+    /// Adds a listener from its JSON `text`. `inbound` is `Some` for the public listener.
     pub(crate) fn custom_listener(
         &mut self,
         text: &str,
@@ -111,7 +111,7 @@ impl Generator<'_> {
         }
     }
 
-    /// Puts the filters that authorize before the author's.
+    /// Inserts the authorization filters at the start of a custom chain. An inbound chain also gets the mesh's TLS.
     fn guard_chain(&mut self, chain: &mut DynamicMessage, inbound: Option<&Inbound>) -> Result<(), OverrideError> {
         let protocol = &self.settings.protocol;
         let manager = http_manager(chain);
@@ -128,7 +128,7 @@ impl Generator<'_> {
         filters.pop();
 
         if let Some(manager) = manager {
-            // Protobuf merges what is concatenated: lists are joined, and the last other value applies.
+            // Protobuf merges concatenated messages: lists are joined, and for other fields the last value wins.
             let first = HttpConnectionManager { http_filters: filters, ..HttpConnectionManager::default() };
             let mut last = HttpConnectionManager::default();
             if inbound.is_some() {
@@ -149,7 +149,8 @@ impl Generator<'_> {
         Ok(())
     }
 
-    /// `name` replaces its own, for a generated listener. An `upstream` gets the mesh's TLS, and its instances if it uses EDS.
+    /// Adds a cluster from its JSON `text`. `name` replaces the cluster's name, so that a generated listener finds it.
+    /// The cluster of an `upstream` gets the mesh's TLS, and the upstream's instances if it uses EDS.
     pub(crate) fn custom_cluster(
         &mut self,
         text: &str,

@@ -45,7 +45,7 @@ impl Any {
 
 impl From<std::time::Duration> for Duration {
     fn from(span: std::time::Duration) -> Self {
-        /// Envoy refuses durations that overflow its clock. This is 100 years.
+        /// 100 years: the longest duration that is sent, since Envoy refuses those that overflow its clock.
         const SECONDS_MAX: u64 = 100 * 365 * 24 * 3600;
         Self { seconds: span.as_secs().min(SECONDS_MAX).cast_signed(), nanos: span.subsec_nanos().cast_signed() }
     }
@@ -64,7 +64,7 @@ impl Address {
 }
 
 impl ConfigSource {
-    /// The stream on which the referring resource came.
+    /// The source that tells Envoy to request a resource on the same ADS stream.
     pub(crate) fn ads(timeout: Option<std::time::Duration>) -> Self {
         let initial_fetch_timeout = timeout.map(Duration::from);
         Self { ads: Some(()), initial_fetch_timeout, resource_api_version: API_V3, api_config_source: None }
@@ -76,7 +76,7 @@ impl StringMatcher {
         Self { exact: Some(text.into()), ..Self::default() }
     }
 
-    /// The expression must match the whole text.
+    /// A matcher for texts that `regex` matches in full.
     pub(crate) fn regex(regex: impl Into<String>) -> Self {
         Self { safe_regex: Some(RegexMatcher { regex: regex.into() }), ..Self::default() }
     }

@@ -1,8 +1,8 @@
 //! The server's side of one delta ADS stream.
 //!
-//! Updates make before they break: clusters, their endpoints, listeners and their routes are sent in this order, and a
-//! cluster is removed only after the proxy has responded to filters, listeners and routes without it. Certificates and HTTP
-//! intentions wait for nothing.
+//! New resources arrive before old ones go: clusters, their endpoints, listeners and their routes are sent in this
+//! order, and a cluster is removed only after the proxy has responded to filters, listeners and routes without it.
+//! Certificates and HTTP intentions are sent at once.
 
 #[cfg(test)]
 mod model;
@@ -19,7 +19,7 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use subscription::{Scope, Subscription};
 
-/// About a minute, which is longer than requests wait for their authorization.
+/// Ticks (about a minute) for which an unused cluster is kept, so that requests to an authorization server can finish.
 const RETIREMENT_TICKS: u32 = 20;
 
 /// The proxy has refused a resource.
@@ -36,9 +36,9 @@ pub struct Rejection {
 #[derive(Default)]
 pub struct Session {
     subscriptions: [Subscription; Kind::ALL.len()],
-    /// Nothing is sent before the first update, so that a proxy that reconnects keeps what it has.
+    /// The desired configuration. Nothing is sent while it is `None`, so that a proxy that reconnects keeps its own.
     resources: Option<Resources>,
-    /// The clusters among those that are only kept for requests in progress, with the ticks until their removal.
+    /// The clusters in `resources` that are only kept for requests in progress, with the ticks until their removal.
     retired: BTreeMap<String, u32>,
     responses: u64,
 }
@@ -69,7 +69,7 @@ impl Session {
         self.resources = Some(resources);
     }
 
-    /// Call it every few seconds. Rejected resources are sent again after a growing number of calls.
+    /// Advances the timers; call it every few seconds. Rejected resources are resent after a growing number of ticks.
     pub fn tick(&mut self) {
         self.subscriptions.iter_mut().for_each(Subscription::tick);
         let Some(resources) = &mut self.resources else { return };
@@ -90,7 +90,7 @@ impl Session {
         listeners.is_started() && listeners.is_idle() && listeners.with_intentions().is_empty()
     }
 
-    /// The response that removes those listeners, if it has any. It has only names that the proxy has sent.
+    /// The response that removes the proxy's listeners that enforce intentions, if any. It reveals no new names.
     pub fn close_to_clients(&mut self) -> Option<Bytes> {
         let removed_resources = non_default(self.subscriptions[Kind::Listener as usize].with_intentions())?;
         Some(frame(&self.respond(Kind::Listener, DeltaDiscoveryResponse { removed_resources, ..Default::default() })))
@@ -102,7 +102,7 @@ impl Session {
     }
 
     fn next(&mut self) -> Option<DeltaDiscoveryResponse> {
-        // Envoy acknowledges a cluster only once it has its endpoints and certificates, so these must not wait for that.
+        // Envoy acknowledges a cluster only once it has its endpoints and certificates, so send those without waiting.
         let first = [
             (Kind::Secret, Scope::All),
             (Kind::Filter, Scope::Independent),
@@ -135,7 +135,7 @@ impl Session {
         let (Some(resources), Some(child)) = (&self.resources, kind.child()) else { return false };
         let parents = &self.subscriptions[kind as usize];
         let children = &self.subscriptions[child as usize];
-        // The children of any other resource may never be requested.
+        // Wait only for the children of delivered resources: Envoy may never request the others.
         let accepted = resources.all(kind).iter().filter(|(name, encoded)| parents.is_delivered(name, encoded));
         parents.is_idle()
             && children.is_idle()

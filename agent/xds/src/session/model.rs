@@ -1,7 +1,7 @@
-//! The session against a model of Envoy, with seeded delays, rejections and reconnections.
+//! Tests the session against a model of Envoy, with seeded delays, rejections and reconnections.
 //!
-//! A changed cluster or listener warms until its child arrives, without a timeout, and no request for clusters is sent
-//! meanwhile. Of a response with a bad resource, any others may apply.
+//! A changed cluster or listener warms until its endpoints or routes (its child) arrive, without a timeout, and no
+//! request for clusters is sent meanwhile. If a response has a bad resource, any of its other resources may apply.
 
 use super::tests::request;
 use super::*;
@@ -16,7 +16,7 @@ const PARENTS: [Kind; 2] = [Kind::Cluster, Kind::Listener];
 const SERVICES: [&str; 5] = ["v", "w", "x", "y", "z"];
 const BAD: &str = "0";
 
-/// A parent and its child have one name. Contents come from few values, so that changes undo each other.
+/// A random configuration. Each parent has its child's name. Contents have few values, so that changes undo each other.
 fn configuration(rng: &mut Rng) -> Resources {
     let mut resources = Resources::default();
     for (parent, name) in PARENTS.into_iter().flat_map(|kind| ["a", "b", "c"].map(|name| (kind, name))) {
@@ -45,9 +45,9 @@ struct Model {
     requests: VecDeque<DeltaDiscoveryRequest>,
     paused: Vec<DeltaDiscoveryRequest>,
     versions: [BTreeMap<String, String>; 4],
-    /// The parents that wait, by the kind of their child.
+    /// The clusters and listeners that wait for their endpoints or routes, indexed by the `Kind` that they wait for.
     warming: [BTreeSet<String>; 4],
-    /// As when a missing file has appeared.
+    /// Whether Envoy now accepts the resources that it rejected, as when a missing file has appeared.
     accepts_all: bool,
 }
 
@@ -128,7 +128,7 @@ impl Model {
         is_busy
     }
 
-    /// Nothing warms, nothing removed remains, and each resource lacks only the parts that Envoy rejects.
+    /// Runs until idle, then asserts that nothing warms, nothing removed remains, and only rejected parts are missing.
     fn settle(&mut self, rng: &mut Rng, seed: u64) {
         assert!((0..10_000).any(|_| !self.step(rng)), "seed {seed}: no end");
         assert!(self.warming.iter().all(BTreeSet::is_empty), "seed {seed}: {:?} warm", self.warming);

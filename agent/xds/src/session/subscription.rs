@@ -9,12 +9,12 @@ use crate::request::RequestError;
 use crate::resources::{EncodedResource, Kind, Variant, enforces_intentions};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Bounds the memory of a stream, together with [`NAME_MAX`].
+/// Maximum number of subscribed names of one type. With [`NAME_MAX`], it bounds the memory of a stream.
 pub(super) const NAMES_MAX: usize = 4096;
-/// In bytes. Longer names and versions are ignored: no resource has one.
+/// Maximum length of a name or version, in bytes. Longer ones are ignored, since no resource has one.
 const NAME_MAX: usize = 1024;
 const RETRY_TICKS_MAX: u32 = 8;
-/// The version of a resource that must be sent or removed, whatever the proxy has.
+/// A placeholder version, which forces a resource to be sent or removed whatever version the proxy has.
 const UNKNOWN: String = String::new();
 
 type Current = BTreeMap<String, EncodedResource>;
@@ -54,12 +54,12 @@ struct RejectedResource {
 pub(super) struct Subscription {
     is_started: bool,
     is_wildcard: bool,
-    /// Envoy waits for a first response to a wildcard, even an empty one.
+    /// Whether any response was sent. Envoy waits for a first response to a wildcard, even an empty one.
     has_responded: bool,
     names: BTreeSet<String>,
     /// The version that was last sent of each resource.
     versions: BTreeMap<String, String>,
-    /// What the proxy has from an earlier stream, and does not wait for.
+    /// The resources that the proxy has from an earlier stream, and does not wait for.
     inherited: BTreeSet<String>,
     in_flight: Option<InFlight>,
     rejected: BTreeMap<String, RejectedResource>,
@@ -115,7 +115,7 @@ impl Subscription {
     }
 
     pub(super) fn subscribe(&mut self, kind: Kind, request: DeltaDiscoveryRequest) -> Result<(), RequestError> {
-        // Children are always sent again: a parent from the last stream may still wait for them.
+        // Trust initial versions only for clusters and listeners: Envoy may still wait for endpoints or routes.
         let is_first = !std::mem::replace(&mut self.is_started, true);
         let is_first_of_parents = is_first && kind.child().is_some();
         self.is_wildcard |= is_first_of_parents && request.resource_names_subscribe.is_empty();
@@ -149,7 +149,7 @@ impl Subscription {
         Ok(())
     }
 
-    /// Returns a rejection whose effect is new.
+    /// Handles Envoy's ACK or NACK of the response in flight. Returns a rejection unless it was already reported.
     pub(super) fn acknowledge(
         &mut self,
         request: &DeltaDiscoveryRequest,
@@ -169,7 +169,7 @@ impl Subscription {
             return None;
         };
 
-        // Removals alone have nothing to correct.
+        // Ignore the rejection of a response that only removes resources: it has no variant to try.
         changes.iter().find(|(_, version)| version.is_some())?;
         for (name, _) in &changes {
             if !self.wants(name) {
@@ -204,7 +204,7 @@ impl Subscription {
     }
 
     pub(super) fn tick(&mut self) {
-        // A search through the variants is not interrupted.
+        // Do not restart at the first variant while a response is in flight.
         if self.in_flight.is_some() {
             return;
         }
@@ -268,7 +268,7 @@ impl RejectedResource {
         encoded.variant(self.variant, &self.omitted)
     }
 
-    /// A new omission starts the search again, since a part of it may be enough.
+    /// Handles the ACK of a reduced variant. If it omits other services than before, the search restarts to omit fewer.
     fn accept(&mut self, encoded: &EncodedResource) -> Option<Rejection> {
         let accepted = self.next(encoded);
         let effect = encoded.effect(accepted.as_ref());
@@ -281,7 +281,7 @@ impl RejectedResource {
         self.record(Rejection { effect, ..self.rejection.clone()?.0 })
     }
 
-    /// Returns it if its effect is new.
+    /// Stores a rejection, and returns it unless the previous one described the same effect.
     fn record(&mut self, rejection: Rejection) -> Option<Rejection> {
         let former = self.rejection.replace((rejection.clone(), self.variant));
         former.is_none_or(|(former, _)| former.effect != rejection.effect).then_some(rejection)
@@ -296,7 +296,7 @@ impl RejectedResource {
         let cause = message.rfind("Proto constraint validation failed").map_or(message, |start| &message[start..]);
         let reason = cause.lines().next().unwrap_or_default().chars().take(NAME_MAX).collect();
         let effect = match self.next(encoded) {
-            // Most of these attempts leave out a service that is not at fault.
+            // Do not name the omitted services: most of these attempts omit one that is not at fault.
             Some(Variant::Without(_)) => "is sent parts of it, to find the services at fault".to_owned(),
             next => encoded.effect(next.as_ref()),
         };
