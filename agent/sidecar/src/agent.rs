@@ -9,8 +9,8 @@ use std::time::Duration;
 
 pub(crate) const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
 
-/// Names the service for which the mesh looks up instances, as the upstreams outside the mesh do. The agent then knows who
-/// needs them.
+/// An `Agent` that adds `?caller=` to the mesh's health queries, so that the agent records which service depends on the
+/// instances. Upstreams outside the mesh add it themselves.
 pub(crate) struct MeshLookups<'a, A> {
     pub(crate) agent: &'a A,
     pub(crate) caller: Option<&'a str>,
@@ -75,7 +75,7 @@ impl Retry {
         Self { log: FailureLog::new(task), backoff: BACKOFF }
     }
 
-    /// Returns the delay before the next attempt.
+    /// Logs a failure, and returns the delay before the next attempt.
     pub(crate) fn failed(&mut self, error: ClientError) -> Duration {
         self.log.failed(&error);
         self.backoff.delay(&mut Rng::new(clock::now().0))

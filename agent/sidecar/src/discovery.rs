@@ -1,6 +1,6 @@
 //! Watches the instances of each upstream with blocking queries.
 //!
-//! `A.B` means the service of that name while it has instances, and otherwise those of `B` with the tag `A`.
+//! The upstream `A.B` means the service `A.B` while that has instances, and otherwise the service `B` with the tag `A`.
 
 use crate::agent::{BACKOFF, FailureLog};
 use crate::balancer::{Address, Instance};
@@ -36,7 +36,7 @@ const LOWEST_INDEX: u64 = 1;
 pub(crate) struct Listing {
     pub(crate) index: u64,
     pub(crate) instances: Vec<Instance>,
-    /// How many of them are used only because they are retained.
+    /// How many of `instances` fail their checks, but are kept because the service has too few healthy ones.
     pub(crate) retained: usize,
     /// The numbers of instances that get no traffic, by reason.
     pub(crate) excluded: BTreeMap<&'static str, usize>,
@@ -45,7 +45,7 @@ pub(crate) struct Listing {
     pub(crate) drained: Vec<Address>,
     /// In the mesh: the instances that have no proxy, and are called without TLS.
     pub(crate) direct: BTreeSet<Address>,
-    /// The token may not read some instances.
+    /// Whether ACLs have filtered instances out of the result.
     pub(crate) filtered: bool,
 }
 
@@ -71,7 +71,7 @@ impl Listing {
         *self.excluded.entry(reason).or_default() += 1;
     }
 
-    /// Whether it has no instance, not even an unhealthy one.
+    /// Whether the service has no instance, not even an unhealthy one.
     pub(crate) fn is_empty(&self) -> bool {
         self.instances.is_empty() && self.excluded.is_empty()
     }
@@ -117,7 +117,7 @@ fn usable(instance: lictor_mesh::Instance, listeners: &[SocketAddr]) -> Result<I
     }
 }
 
-/// Other host names are checked when they are resolved.
+/// Whether `address` is one of `listeners`. Host names other than `localhost` are checked later, when resolved.
 pub(crate) fn is_own_listener(address: &Address, listeners: &[SocketAddr]) -> bool {
     let ip = if address.host == "localhost" { Ok(IpAddr::V4(Ipv4Addr::LOCALHOST)) } else { address.host.parse() };
     ip.is_ok_and(|ip| proxy::is_own_listener((ip, address.port).into(), listeners))
@@ -132,14 +132,14 @@ fn has_rows(response: Response) -> Result<bool, ClientError> {
     Ok(!response.success()?.json::<Vec<IgnoredAny>>()?.is_empty())
 }
 
-/// Whether a service has instances. It works without a leader.
+/// Whether a service has instances. The read is stale, so it needs no leader.
 async fn exists(agent: &impl Agent, spec: &UpstreamSpec) -> Result<bool, ClientError> {
     has_rows(agent.send(query("/v1/catalog/service/", spec).query("stale", "")).await?)
 }
 
 fn health_query(upstream: &Upstream, is_first: bool) -> Request {
     let mut request = query("/v1/health/service/", &upstream.current_spec());
-    // The first list must not need a leader. Later ones come from it, so that an older list never replaces a newer one.
+    // Only the first read is stale, to work without a leader. Later ones must not return an older list.
     if is_first {
         request = request.query("stale", "");
     }
@@ -179,7 +179,7 @@ pub(crate) fn denied<T>(reason: &str, rule: Rule) -> Result<T, ClientError> {
     Err(ClientError::Filtered { reason: reason.to_owned(), missing_rule: rule.to_string() })
 }
 
-/// A health query silently omits what the token may not read.
+/// Fails if the token may not read the service, whose instances a health query would silently omit.
 pub(crate) async fn check_permission(agent: &impl Agent, spec: &UpstreamSpec) -> Result<(), ClientError> {
     let dotted = spec.dotted();
     let services = Vec::from_iter([spec].into_iter().chain(&dotted).map(|spec| ("service", &*spec.service)));
@@ -196,26 +196,26 @@ pub(crate) async fn check_permission(agent: &impl Agent, spec: &UpstreamSpec) ->
     }
 }
 
-/// Whether a service has the whole name `TAG.NAME`. During an outage, the agent may know only the name with the tag.
+/// Whether a service is named `TAG.NAME` as a whole. False on an error: in an outage, only `NAME` may be cached.
 pub(crate) async fn is_dotted(agent: &impl Agent, spec: &UpstreamSpec) -> bool {
     let Some(dotted) = spec.dotted() else { return false };
     exists(agent, &dotted).await.unwrap_or(false)
 }
 
-/// Instances without the tag show that the token may read the service, in whichever case its name is registered.
+/// Whether the service has instances without the tag. If so, the token may read it, whatever its name's case.
 async fn has_other_tags(agent: &impl Agent, spec: &UpstreamSpec) -> bool {
     let untagged = UpstreamSpec { tag: None, ..spec.clone() };
     spec.tag.is_some() && exists(agent, &untagged).await.unwrap_or(false)
 }
 
-/// Confirms a denial. An agent that reaches no leader denies valid tokens too.
+/// Whether the token is denied while the agent knows a leader. Without a leader, it denies valid tokens too.
 async fn is_token_refused(agent: &impl Agent, spec: &UpstreamSpec) -> bool {
     knows_leader(agent).await
         && exists(agent, spec).await.is_err_and(|error| error.is_denied())
         && knows_leader(agent).await
 }
 
-/// Loads the first list.
+/// Loads the upstream's first list of instances.
 pub(crate) async fn load(agent: &impl Agent, upstream: &Upstream) -> Result<(), ClientError> {
     upstream.is_dotted.store(is_dotted(agent, &upstream.spec).await, Relaxed);
     let listing = listing(upstream, agent.send(health_query(upstream, true)).await?)?;
@@ -229,7 +229,7 @@ pub(crate) async fn load(agent: &impl Agent, upstream: &Upstream) -> Result<(), 
     Ok(())
 }
 
-/// Never returns. While queries fail, the upstream keeps its instances.
+/// Keeps an upstream's instances current, and never returns. While queries fail, the last list stays.
 pub(crate) async fn watch(agent: &impl Agent, upstream: &Upstream) {
     let mut index = upstream.index();
     let Some(dotted) = upstream.spec.dotted() else { return watch_instances(agent, upstream, index).await };
@@ -258,7 +258,7 @@ async fn existence_change(agent: &impl Agent, spec: &UpstreamSpec, did_exist: bo
                 watch.postpone(RECOVERY_TIME);
             }
             Ok(exists) if exists != did_exist => return,
-            // The query for the instances reports errors.
+            // Errors are ignored here, since `watch_instances` reports them.
             _ => is_confirming = false,
         }
         watch.postpone(EXISTENCE_INTERVAL);
@@ -282,7 +282,7 @@ async fn watch_instances(agent: &impl Agent, upstream: &Upstream, index: u64) {
                 }
             }
             Err(error) => {
-                // The agent may return with other settings, such as `translate_wan_addrs`.
+                // Read all instances again: the agent may restart with other settings, such as `translate_wan_addrs`.
                 *lock(&upstream.catalog) = Default::default();
                 upstream.lookup_failed(&error);
                 if error.is_denied() && upstream.name().is_some() && is_token_refused(agent, &upstream.spec).await {
@@ -305,7 +305,7 @@ pub(crate) async fn apply_zone(agent: &impl Agent, settings: &Settings, proxy: &
         let is_final = settings.zone.is_none() && settings.service.is_none() && knows_leader(agent).await;
         match zone(agent, settings).await {
             Ok(zone) => return proxy.set_zone(zone),
-            // A plain balancer needs `agent:read` for this, and works without it.
+            // Without a service, reading the zone needs `agent:read`. The sidecar also works without a zone.
             Err(error) if error.is_denied() && is_final => return,
             Err(_) => agent.sleep(Duration::from_secs(1)).await,
         }

@@ -1,6 +1,7 @@
-//! The proxy variables. The program's lead to `-http-proxy`, and the inherited ones become its next hops.
+//! The proxy environment variables. The program's variables point to `-http-proxy`, which in turn uses the proxies that
+//! the sidecar has inherited as its next hops.
 //!
-//! Their values may hold passwords, so messages have only their names.
+//! The values may hold passwords, so messages show only the variables' names.
 
 #[cfg(test)]
 mod tests;
@@ -9,18 +10,18 @@ use crate::discovery::is_own_listener;
 use crate::proxy::names::{NextHop, NextHops};
 use std::net::SocketAddr;
 
-/// Without `::1`, on which some versions of httpx fail. The proxy passes that address through.
+/// The hosts added to `no_proxy`. `::1` is missing because some versions of httpx fail on it; it is passed through.
 const LOOPBACK: &str = "localhost,127.0.0.1";
 const BYPASS: &str = "no_proxy makes the program bypass -http-proxy and any mesh for";
-/// In order of precedence.
+/// The variables that name the proxy for HTTP, in order of precedence.
 const HTTP_VARIABLES: [&str; 4] = ["http_proxy", "HTTP_PROXY", "all_proxy", "ALL_PROXY"];
-/// Node and gRPC fall back on `http_proxy` for their tunnels.
+/// The variables that name the proxy for tunnels, in order of precedence. Node and gRPC fall back on `http_proxy`.
 const HTTPS_VARIABLES: [&str; 7] =
     ["https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY", "grpc_proxy", "http_proxy", "HTTP_PROXY"];
 
 pub(crate) type Variables = Vec<(&'static str, String)>;
 
-/// What the program gets.
+/// The proxy variables to set for the program, with warnings about them.
 #[derive(Default)]
 pub(crate) struct Environment {
     pub(crate) variables: Variables,
@@ -29,7 +30,7 @@ pub(crate) struct Environment {
     pub(crate) bypass: Option<&'static str>,
 }
 
-/// The sidecar's own variables.
+/// The environment variables that the sidecar has inherited.
 pub(crate) struct Inheritance<'a> {
     pub(crate) read: &'a dyn Fn(&str) -> Option<String>,
     /// The addresses on which `-http-proxy` listens. A variable that names one of them is not a next hop.
@@ -47,7 +48,7 @@ impl Inheritance<'_> {
         names.iter().filter_map(|name| Some((*name, self.get(name)?))).find(|(_, url)| !is_own(url))
     }
 
-    /// As [`Self::proxy`], if the sidecar cannot use it. The program then keeps it, to reach other hosts.
+    /// The first of these variables that names another proxy, if the sidecar cannot use it. The program keeps it.
     fn unsupported_proxy(&self, names: &[&'static str]) -> Option<&'static str> {
         let (name, url) = self.proxy(names)?;
         NextHop::parse(&url).is_none().then_some(name)
@@ -75,7 +76,7 @@ impl Inheritance<'_> {
 
         for name in HTTPS_VARIABLES {
             let is_replaced = match self.proxy(&[name]) {
-                // Go prefers `HTTP_PROXY`.
+                // `HTTP_PROXY` is always replaced, since Go prefers it to `http_proxy`.
                 Some((_, url)) => name == "HTTP_PROXY" || NextHop::parse(&url).is_some(),
                 None => name == "http_proxy",
             };
@@ -104,14 +105,14 @@ impl Inheritance<'_> {
 }
 
 impl Environment {
-    /// Both spellings of `no_proxy` usually have the same entries.
+    /// Adds a warning unless it is a duplicate, as those for `no_proxy` and `NO_PROXY` usually are.
     fn warn(&mut self, warning: String) {
         if !self.warnings.contains(&warning) {
             self.warnings.push(warning);
         }
     }
 
-    /// Removes the entries that cover all services, unless they also keep hosts from a proxy that the program still has.
+    /// Sets `no_proxy` or `NO_PROXY`, without entries that match all services, unless the program keeps another proxy.
     fn set_exceptions(&mut self, name: &'static str, hosts: &str, domains: &[String], has_other_proxy: bool) {
         let mut entries = Vec::new();
         for entry in hosts.split([',', ' ']).filter(|entry| !entry.is_empty()) {
@@ -132,7 +133,7 @@ impl Environment {
             }
             entries.push(entry);
         }
-        // For curl, it is a wildcard only if it stands alone.
+        // curl treats `*` as a wildcard only if it is the only entry.
         if entries != ["*"] {
             entries.push(LOOPBACK);
         }
@@ -140,12 +141,12 @@ impl Environment {
     }
 }
 
-/// The names that an entry of `no_proxy` matches.
+/// Which service names an entry of `no_proxy` matches.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Coverage {
     Nothing,
     OneService,
-    /// In at least one datacenter.
+    /// All services of at least one datacenter.
     AllServices,
 }
 
@@ -167,7 +168,7 @@ impl Coverage {
         match labels.iter().rposition(|label| ["service", "connect", "virtual"].contains(label)) {
             Some(0) => Self::AllServices,
             Some(_) => Self::OneService,
-            // It may be a datacenter.
+            // A single unknown label may be a datacenter, as in `dc1.consul`.
             None if matches!(labels[..], [label] if !["node", "query", "addr", "ingress"].contains(&label)) => {
                 Self::AllServices
             }

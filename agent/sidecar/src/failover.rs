@@ -3,12 +3,12 @@
 use crate::upstream::{Lease, Upstream};
 use std::sync::Arc;
 
-/// The other targets that have instances, in order of preference.
+/// The failover targets that have instances and have not been tried, in order of preference.
 #[derive(Default)]
 pub(crate) struct Fallbacks(std::vec::IntoIter<Arc<Upstream>>);
 
-/// Starts with the first target that has instances and is not suspended. If none has instances, returns the first
-/// target, whose error then explains why.
+/// Chooses the first target that has instances and is not suspended, and returns it with its fallbacks. If none has
+/// instances, returns the first target, whose error then explains why.
 pub(crate) fn choose<'a>(targets: impl Iterator<Item = &'a Arc<Upstream>>) -> Option<(Arc<Upstream>, Fallbacks)> {
     let mut targets = targets.peekable();
     let first = targets.next()?;
@@ -16,7 +16,7 @@ pub(crate) fn choose<'a>(targets: impl Iterator<Item = &'a Arc<Upstream>>) -> Op
         return Some((Arc::clone(first), Fallbacks::default()));
     }
     let mut usable: Vec<_> = [first].into_iter().chain(targets).filter(|target| target.size() > 0).cloned().collect();
-    // A target with healthy instances is preferred to one that has only retained instances.
+    // Prefer a target with healthy instances to one that has only failing instances kept to meet a minimum.
     usable.sort_by_cached_key(|target| !target.has_healthy());
     let position = usable.iter().position(|target| target.should_try()).unwrap_or(0);
     let chosen = if usable.is_empty() { Arc::clone(first) } else { usable.remove(position) };

@@ -112,7 +112,7 @@ impl Sidecar {
             self.proxy.start();
             let mut supervisor =
                 Supervisor { settings, proxy: &self.proxy, events: &mut events, phase: &phase, deadline: None };
-            // It outlives the supervision, since its listeners may hold data.
+            // The mesh must outlive the supervisor, since its listeners may hold undelivered data.
             let mut mesh = settings.mesh.as_ref().map(|source| Mesh::new(&in_mesh, source, &context, &status));
             let code = match &mut mesh {
                 Some(mesh) => self.supervise_in_mesh(agent, &mut supervisor, mesh).await,
@@ -154,7 +154,7 @@ impl Sidecar {
         events.agent_failure().map_or(code, |reason| Err(Error::AgentStopped(reason)))
     }
 
-    /// The program starts once its upstreams' ports are open.
+    /// Opens the mesh's listeners, then runs the program while keeping their configuration current.
     async fn supervise_in_mesh(
         &self,
         agent: &impl Agent,

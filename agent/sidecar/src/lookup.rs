@@ -12,7 +12,7 @@ use http::StatusCode;
 use lictor_client::{Agent, ClientError, knows_leader};
 use std::sync::Arc;
 
-/// Never returns.
+/// Looks up and watches each name that is requested at `-http-proxy`. Never returns.
 pub(crate) async fn maintain(agent: &impl Agent, settings: &Settings, proxy: &Proxy, names: &Names) {
     let follow = |name: Name| {
         let spec = name.spec(names.listen);
@@ -29,7 +29,7 @@ pub(crate) async fn maintain(agent: &impl Agent, settings: &Settings, proxy: &Pr
     names.table.maintain(follow).await;
 }
 
-/// Has one value, whose upstream is then updated in place.
+/// The stream of a name's destinations. It yields one value, whose upstream is then updated in place.
 fn resolutions<'a>(agent: &'a impl Agent, proxy: &'a Proxy, name: Name, upstream: Arc<Upstream>) -> Resolutions<'a> {
     let watched = Arc::clone(&upstream);
     let first = async move {

@@ -20,7 +20,7 @@ pub(crate) struct Counters {
     pub(crate) errors: u64,
     pub(crate) retries: u64,
     pub(crate) retries_denied: u64,
-    /// By the first digit of the status, from 1.
+    /// The number of responses in each status class, from 1xx to 5xx.
     responses: [u64; 5],
     failures: u64,
     ejections: u64,
@@ -54,7 +54,7 @@ pub(crate) struct Report {
     pub(crate) is_current: bool,
 }
 
-/// Name, help and value. A name that ends in `_total` is a counter.
+/// A metric's name, help text and value. A name that ends in `_total` is a counter.
 type Scalar = (&'static str, &'static str, fn(&Report) -> u64);
 
 const SCALARS: &[Scalar] = &[

@@ -5,9 +5,9 @@ use crate::settings::{Settings, UpstreamSpec};
 use lictor_base::time::parse_duration;
 use std::time::Duration;
 
-/// Long enough for one retransmitted SYN.
+/// The default connect timeout, long enough for one retransmitted SYN.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// gRPC servers close connections that ping more often than every five minutes.
+/// The default interval of HTTP/2 pings. gRPC servers close connections that ping more often than every five minutes.
 const PING_INTERVAL: Duration = Duration::from_secs(360);
 
 /// A timeout or interval that `Timers::set` sets, for one upstream or for all.
@@ -48,14 +48,14 @@ pub(crate) struct UpstreamOptions {
     pub(crate) keep_alive: KeepAlive,
     pub(crate) logs_access: bool,
     pub(crate) adds_forwarded_for: bool,
-    /// The catalog does not describe this port, so its traffic is neither limited nor reported.
+    /// Whether the host or port is not in the catalog, so that its traffic is neither limited nor reported.
     pub(crate) is_passthrough: bool,
-    /// A gateway's visitor may have chosen the host, so it must not resolve to a local address.
+    /// Whether a gateway's external client may have chosen the host. If so, it must not resolve to a local address.
     pub(crate) is_for_visitor: bool,
 }
 
 impl Timers {
-    /// Reads `[UPSTREAM=]DURATION`. `upstreams`: all of them, if they are known at the start.
+    /// Sets a timer from `[UPSTREAM=]DURATION`. `upstreams` lists the valid upstreams, if they are known at the start.
     ///
     /// # Errors
     /// When the text has another form, or names another upstream.
@@ -95,7 +95,7 @@ impl Settings {
         }
     }
 
-    /// A name in `-wait-for` or in a timeout that is written as in a URL, and so would match nothing.
+    /// Finds an upstream in `-wait-for` or a timeout that is given as a DNS name, and so would match nothing.
     pub(crate) fn dns_name(&self) -> Option<&String> {
         let mut names = self.awaited.iter().chain(self.timers.0.iter().map(|(_, name, _)| name));
         names.find(|name| self.http_proxy.is_some() && name.contains(".service."))

@@ -63,7 +63,7 @@ impl Readiness {
     ) {
         let mut log = FailureLog::new("the confirmation for /ready".to_owned());
         let mut backoff = BACKOFF;
-        // Both senders outlive this.
+        // These waits cannot fail: both senders outlive this function.
         let _ = phases.wait_for(|phase| *phase == Phase::Serving).await;
         loop {
             let _ = self.is_healthy.subscribe().wait_for(|is_healthy| *is_healthy).await;
@@ -90,7 +90,7 @@ impl Readiness {
 
 /// Whether the catalog has the registration of this process, without a critical check.
 async fn is_listed(agent: &impl Agent, service: &Definition) -> Result<bool, ClientError> {
-    // Other nodes may have instances with the same ID.
+    // Select this process by its heartbeat's notes, since other nodes may have instances with the same ID.
     let filter = format!("Checks.Notes == {}", json!(*HEARTBEAT_NOTES));
     // An empty caller keeps the read from being recorded as a dependency.
     let request = Request::get("/v1/health/service/").name(&service.name).query("filter", filter).query("caller", "");

@@ -13,9 +13,9 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-/// A third of the check's TTL. A heartbeat also finds out whether the agent has lost the registration.
+/// The interval of heartbeats: a third of the check's TTL. Each also detects a registration that the agent has lost.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
-/// An agent waits up to 3 s for the catalog before it responds.
+/// Timeout of the final deregistration. An agent waits up to 3 s for the catalog before it responds.
 const DEREGISTRATION_TIMEOUT: Duration = Duration::from_secs(4);
 /// Distinguishes a sidecar's maintenance from an operator's.
 const DRAIN_REASON: &str = "lictor sidecar is draining this instance";
@@ -24,7 +24,7 @@ const DRAIN_REASON: &str = "lictor sidecar is draining this instance";
 pub(crate) enum Phase {
     /// Registered, with a failing heartbeat.
     Starting,
-    /// The start is delayed. Only a check of its own fails, so that the instance is not deregistered.
+    /// The program's start waits for its upstreams. A separate check fails, so that the instance is not deregistered.
     Waiting,
     Serving,
     /// In maintenance.
@@ -38,9 +38,9 @@ pub(crate) enum Phase {
 /// What the service's proxy in the mesh tells its registration.
 #[derive(Clone, Copy)]
 pub(crate) struct ProxyStatus {
-    /// False while it does not listen.
+    /// Whether the proxy's public listener accepts connections.
     pub(crate) is_reachable: bool,
-    /// The port that an agent has assigned. Another agent would choose its own, at which callers would fail for a while.
+    /// The proxy's port as an agent has assigned it. It is sent again, so that another agent does not change it.
     pub(crate) port: Option<u16>,
 }
 
@@ -48,13 +48,13 @@ pub(crate) struct Registration<'a, A> {
     agent: &'a A,
     pub(crate) service: &'a Definition,
     proxy: &'a Cell<ProxyStatus>,
-    /// The agent has the registration of the current run of the program.
+    /// Whether the agent has the registration of the current run of the program.
     is_current: bool,
-    /// Whether that is [`Definition::waiting_body`]; `None` while a change of it is unconfirmed.
+    /// Whether the agent's registration is [`Definition::waiting_body`]; `None` while a change is unconfirmed.
     is_waiting: Option<bool>,
-    /// A registration was sent, whether or not its response arrived.
+    /// Whether a registration was sent, even if its response did not arrive.
     was_sent: bool,
-    /// As it was last logged.
+    /// The instance's health as it was last logged.
     is_healthy: Option<bool>,
     /// The version of the token with which the agent syncs the registration; `None` if it should be sent again.
     token_version: Option<u64>,
@@ -86,7 +86,7 @@ impl<'a, A: Agent> Registration<'a, A> {
         }
     }
 
-    /// Follows the phases, and returns after the last.
+    /// Updates the registration for each phase. Returns after `Phase::Stopped` and the deregistration.
     pub(crate) async fn maintain(mut self, mut phases: watch::Receiver<Phase>, readiness: &Readiness) {
         let mut retry = Retry::new(format!("the registration of {:?}", self.service.id));
         loop {
@@ -136,7 +136,7 @@ impl<'a, A: Agent> Registration<'a, A> {
                 Ok(())
             }
             Phase::Serving => {
-                // An agent without servers may accept nothing but heartbeats, so these come first if they can.
+                // Send the heartbeat first if possible: an agent without servers may accept nothing else.
                 if !self.is_current || self.is_waiting != Some(false) {
                     self.register().await?;
                 }
@@ -146,7 +146,7 @@ impl<'a, A: Agent> Registration<'a, A> {
                     self.register().await?;
                     self.heartbeat().send().await?;
                 }
-                // The heartbeat may have found a new token.
+                // Register again if the token has changed, which the heartbeat may have noticed.
                 let heartbeat = self.heartbeat();
                 race(self.register(), heartbeat.repeat()).await?;
                 match self.log_health().await {
@@ -167,11 +167,11 @@ impl<'a, A: Agent> Registration<'a, A> {
     }
 
     async fn drain(&mut self) -> Result<(), ClientError> {
-        // The id may belong to another sidecar.
+        // Do not drain an instance that may belong to another sidecar with the same ID.
         if !self.was_sent || self.is_replaced().await? {
             return Ok(());
         }
-        // An operator's maintenance can replace a drain. Consul and the shared port have only maintenance.
+        // Prefer a drain, which an operator's maintenance can replace. Consul and the shared port lack drains.
         let request = |path| Request::put(path).name(&self.service.id).query("reason", DRAIN_REASON);
         let mut response = self.agent.send(request("/v1/agent/drain/service/")).await?;
         if matches!(response.status, 400 | 404) {
@@ -187,7 +187,7 @@ impl<'a, A: Agent> Registration<'a, A> {
         self.send(false).await
     }
 
-    /// Sends the registration in one of its two forms, unless the agent has it.
+    /// Sends the normal registration, or with `is_waiting` the one for a delayed start, unless the agent has it.
     async fn send(&mut self, is_waiting: bool) -> Result<(), ClientError> {
         let has_other_checks = self.is_waiting != Some(is_waiting);
         let is_unchanged = !has_other_checks && self.token_version == Some(self.agent.token_version());
@@ -229,8 +229,8 @@ impl<'a, A: Agent> Registration<'a, A> {
         Ok(())
     }
 
-    /// Removes the registration of an earlier run, whose checks may still pass. If an operator has put the instance into
-    /// maintenance, it stays: it gets no traffic, and a crash must not return it to service.
+    /// Removes the registration of an earlier run, whose checks may still pass. An instance in an operator's
+    /// maintenance stays: it gets no traffic, and a crash must not return it to service.
     async fn remove_previous(&self) -> Result<(), ClientError> {
         let Some(health) = self.health().await? else { return Ok(()) };
         let Definition { id, address, port, heartbeat, .. } = self.service;
@@ -263,7 +263,7 @@ impl<'a, A: Agent> Registration<'a, A> {
 
         if self.is_withdrawn_by_operator(&health) {
             self.heartbeat().update(Some("The sidecar has exited.")).await?;
-            // A restart ends a drain. Only this request tells it from maintenance.
+            // An operator's drain ends here, unlike maintenance. Only this request tells the two apart.
             let end_of_drain =
                 self.agent.send(Request::delete("/v1/agent/drain/service/").name(&self.service.id)).await?;
             if end_of_drain.status != 200 {
@@ -286,7 +286,7 @@ impl<'a, A: Agent> Registration<'a, A> {
         health.checks.iter().any(|check| *check.id == *self.service.heartbeat && check.notes != *HEARTBEAT_NOTES)
     }
 
-    /// `None` if the agent does not have the service.
+    /// The instance and its checks as the agent has them. `None` if it does not have the service.
     async fn health(&self) -> Result<Option<HealthEntry>, ClientError> {
         let request = Request::get("/v1/agent/health/service/id/").name(&self.service.id);
         let response = self.agent.send(request).await?;
@@ -306,7 +306,7 @@ impl<'a, A: Agent> Registration<'a, A> {
 
         let unreachable = if self.service.checks_node_address { failure.and_then(unreachable_address) } else { None };
         if unreachable.is_some() && self.is_healthy == Some(true) {
-            // The node may have another address by now.
+            // Register again, since the node's address may have changed.
             self.token_version = None;
         }
         if !self.has_explained_address
@@ -364,7 +364,7 @@ struct Heartbeat<'a, A> {
 }
 
 impl<A: Agent> Heartbeat<'_, A> {
-    /// Returns whether the agent has the check.
+    /// Sends one heartbeat. Returns whether the agent has the check.
     async fn send(&self) -> Result<bool, ClientError> {
         let failure = (!self.proxy.get().is_reachable).then_some("The proxy does not accept connections; see its log.");
         self.update(failure).await
@@ -373,11 +373,11 @@ impl<A: Agent> Heartbeat<'_, A> {
     async fn update(&self, failure: Option<&str>) -> Result<bool, ClientError> {
         let status = if failure.is_some() { Status::Critical } else { Status::Passing };
         let request = check_update(&self.service.heartbeat, status, failure.unwrap_or_default());
-        // The address may lead to the agent's successor by now, which must get the instance before this agent leaves.
+        // Use a new connection: if a new agent has taken the address, it must get the instance before the old leaves.
         Ok(self.agent.send_on_new_connection(request).await?.found()?.is_some())
     }
 
-    /// Returns only with an error. Without servers, another request can take longer than the heartbeat's TTL.
+    /// Sends heartbeats until one fails, for use during a request that may take longer than the check's TTL.
     async fn repeat(&self) -> Result<(), ClientError> {
         loop {
             sleep(HEARTBEAT_INTERVAL).await;

@@ -20,13 +20,13 @@ pub struct Settings {
     pub drain: Duration,
     /// Time between signalling the program and killing it.
     pub grace: Duration,
-    /// What the program gets after the drain, instead of the signal that began it.
+    /// The signal that the program gets after the drain, instead of the one that began it.
     pub stop_signal: Option<Signal>,
     pub upstreams: Vec<UpstreamSpec>,
     /// The upstreams that should have an instance before the program starts.
     pub awaited: Vec<String>,
     pub wait_timeout: Duration,
-    /// With this, the proxy's configuration names the upstreams; `upstreams` only says which of them carry HTTP.
+    /// Makes the sidecar a mesh proxy. Its configuration then names the upstreams; `upstreams` only marks HTTP ones.
     pub mesh: Option<MeshProxy>,
     /// Instances in this zone are preferred. If `None`, the agent is asked.
     pub zone: Option<String>,
@@ -41,20 +41,20 @@ pub struct Settings {
     pub http_proxy: Option<SocketAddr>,
     /// The agents' domain, and their alternative one if they have one.
     pub domains: Vec<String>,
-    /// Whether requests that were forwarded for visitors reach all that other requests to the HTTP proxy do.
+    /// Whether requests that a gateway forwards for external clients may reach any destination of the HTTP proxy.
     pub allows_forwarded: bool,
-    /// One if it is not set.
+    /// The number of proxy threads; one if it is not set.
     pub threads: Option<NonZeroUsize>,
     pub metrics: Option<SocketAddr>,
     pub reports_traffic: bool,
-    /// The agent starts together with the sidecar, so the program's start waits for it.
+    /// Whether an agent starts together with the sidecar, so that the program's start must wait for it.
     pub embedded_agent: bool,
 }
 
 /// The proxy of the mesh that the sidecar acts as.
 #[derive(Debug)]
 pub enum MeshProxy {
-    /// The agent's service with this id.
+    /// A proxy that is registered with the agent under this service ID.
     Registered(String),
     Unregistered(Box<lictor_mesh::Registration>),
 }
@@ -75,7 +75,7 @@ pub struct UpstreamSpec {
     pub tag: Option<String>,
     pub listen: SocketAddr,
     pub protocol: Protocol,
-    /// `None` for the agent's own.
+    /// The preferred datacenter; `None` for the agent's own.
     pub datacenter: Option<String>,
     /// Further datacenters, in order of preference.
     pub failover: Vec<String>,
@@ -102,7 +102,7 @@ impl UpstreamSpec {
         Self { service, tag: None, listen, protocol, datacenter: None, failover: Vec::new() }
     }
 
-    /// By `NAME` or `TAG.NAME`.
+    /// Whether `name`, given as `NAME` or `TAG.NAME`, refers to this upstream.
     pub fn is_named(&self, name: &str) -> bool {
         let is_tagged = |(tag, service): (&str, &str)| {
             self.tag.as_ref().is_some_and(|own| own.eq_ignore_ascii_case(tag))
@@ -117,7 +117,7 @@ impl UpstreamSpec {
         Some(Self { service: format!("{}.{}", self.tag.as_ref()?, self.service), tag: None, ..self.clone() })
     }
 
-    /// One for each of its datacenters, the preferred one first.
+    /// One copy of this upstream for each of its datacenters, the preferred one first.
     pub(crate) fn by_datacenter(&self) -> impl Iterator<Item = Self> {
         let names = [self.datacenter.clone()].into_iter().chain(self.failover.iter().cloned().map(Some));
         names.map(|datacenter| Self { datacenter, failover: Vec::new(), ..self.clone() })

@@ -18,11 +18,11 @@ use tokio::time::{sleep, timeout};
 
 /// How long the program's start waits for an agent that is slow or starting.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// How long it waits for another datacenter.
+/// How long the program's start waits for an upstream in another datacenter.
 const REMOTE_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// If another process has the service's port, the health check would pass although the program cannot serve.
+/// Fails if the service's port is taken, since the health check would then pass although the program cannot serve.
 pub(crate) fn check_port(service: &Definition, settings: &Settings) -> Result<(), Error> {
     if service.port == 0 {
         return Ok(());
@@ -51,7 +51,7 @@ pub(crate) async fn check<A: Agent>(
 ) -> Result<(), Error> {
     let upstreams = &proxy.preferred_upstreams();
     let attempts = async {
-        // The program's first request needs a lookup.
+        // Wait for a leader, since the program's first request to `-http-proxy` needs a lookup.
         while settings.embedded_agent && proxy.registry.names.is_some() && !knows_leader(agent).await {
             sleep(RETRY_INTERVAL).await;
         }
@@ -80,7 +80,7 @@ pub(crate) async fn check<A: Agent>(
     })
 }
 
-/// An unreachable remote datacenter does not delay the start.
+/// Loads an upstream's first instances. An unreachable remote datacenter is no error, and is awaited only briefly.
 async fn load(agent: &impl Agent, upstream: &Upstream) -> Result<(), ClientError> {
     if upstream.spec.datacenter.is_none() {
         return discovery::load(agent, upstream).await;
@@ -92,7 +92,7 @@ async fn load(agent: &impl Agent, upstream: &Upstream) -> Result<(), ClientError
     }
 }
 
-/// The registration comes last, so that an error leaves none behind.
+/// Loads the upstreams, then registers the service, so that an error leaves no registration behind.
 async fn attempt<A: Agent>(
     agent: &A,
     upstreams: &[Arc<Upstream>],

@@ -22,15 +22,15 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 const RESTART_BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(30));
-/// A run of this length resets the backoff.
+/// How long the program must run for the restart backoff to be reset.
 const STABLE_RUN: Duration = Duration::from_secs(30);
-/// A program that exits within this time may have gone to the background.
+/// A successful exit within this time causes a warning that the program may have gone to the background.
 const DAEMON_EXIT: Duration = Duration::from_secs(2);
 /// How long a connection without undelivered data gets to end by itself, once its program has exited.
 const LINGER: Duration = Duration::from_secs(1);
 /// Time for idle connections to close, even after the grace period.
 const CLOSE_TIME_MIN: Duration = Duration::from_millis(200);
-/// What systemd allows a program for its start by default.
+/// The time allowed for the program's own start, after waiting for upstreams. It equals systemd's default.
 const START_TIME: Duration = Duration::from_secs(90);
 const PORT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 const UPSTREAM_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -49,7 +49,7 @@ impl<'a> Events<'a> {
         stop_signal: Option<Signal>,
     ) -> Result<Self, Error> {
         let mut handled = vec![SIGTERM, SIGINT, SIGQUIT, SIGUSR1, SIGUSR2, SIGALRM, SIGWINCH];
-        // At a terminal, these suspend the whole job, and SIGWINCH reports a new size.
+        // At a terminal, leave the job control signals alone, and do not take SIGWINCH (a resize) as a stop signal.
         let has_terminal = std::io::stdin().is_terminal();
         if !has_terminal {
             handled.extend([Signal::SIGTSTP, Signal::SIGTTIN, Signal::SIGTTOU]);
@@ -82,7 +82,7 @@ impl<'a> Events<'a> {
         }
     }
 
-    /// As [`Self::stop`], and returns the exit code. A job that has never run must not count as done.
+    /// As [`Self::stop`], but returns an exit code: a failure if there is a program, since it has never run.
     pub(crate) async fn stop_before_start(&mut self, settings: &Settings) -> u8 {
         let signal = self.stop().await;
         if settings.command.is_empty() { 0 } else { 128 + signal as u8 }
@@ -119,7 +119,7 @@ pub(crate) struct Supervisor<'a, 'e> {
 }
 
 impl Supervisor<'_, '_> {
-    /// Returns the exit code.
+    /// Waits for the upstreams, then supervises the program, if there is one. Returns the exit code.
     pub(crate) async fn run(&mut self, program: Option<&Program>) -> Result<u8, Error> {
         tokio::select! {
             biased;
@@ -201,7 +201,7 @@ impl Supervisor<'_, '_> {
                         shutdown = Shutdown::Draining(self.settings.stop_signal.unwrap_or(signal));
                     }
                     (Shutdown::Draining(_), SIGINT) => timer.set(sleep(Duration::ZERO)),
-                    // Some tools signal both a process and its group.
+                    // Ignore a repeated SIGTERM: some tools signal both a process and its group.
                     (Shutdown::Draining(_), SIGTERM) | (_, Signal::SIGTSTP) => {}
                     (_, SIGTERM) => child.signal(self.settings.stop_signal.unwrap_or(signal)),
                     _ => {
@@ -258,7 +258,7 @@ impl Supervisor<'_, '_> {
         }
     }
 
-    /// Closes the connections, once their data is delivered: the program's writes have succeeded, so it assumes that.
+    /// Closes the connections once their data is delivered, since the program assumes that its writes have arrived.
     pub(crate) async fn close_connections(self) {
         let Some(deadline) = self.deadline else { return };
         // A program that runs elsewhere may still wait for responses.
@@ -274,7 +274,7 @@ impl Supervisor<'_, '_> {
         }
     }
 
-    /// Returns how long the drain takes.
+    /// Takes the instance out of service discovery. Returns how long to wait before stopping the program.
     fn begin_drain(&self) -> Duration {
         if self.settings.service.is_none() {
             return Duration::ZERO;

@@ -28,9 +28,9 @@ use tokio::sync::watch;
 /// Maximum number of instances that one request or connection tries.
 pub(crate) const ATTEMPTS_MAX: usize = 10;
 
-/// How often a suspended target gets a request or connection, to find out whether it is back.
+/// How often a target that was suspended after failures gets a request or connection, to probe whether it is back.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
-/// Unserved requests in a row that suspend a target.
+/// Consecutive unserved requests (502 to 504) after which a target is suspended in favour of its failover targets.
 const UNSERVED_MAX: u32 = 5;
 
 pub(crate) struct Upstream {
@@ -52,11 +52,11 @@ struct State {
     balancer: Balancer<Arc<Endpoint>>,
     budget: RetryBudget,
     counters: Counters,
-    /// Since the last report of traffic.
+    /// The calls since the last traffic report.
     calls: Calls,
     /// The index of the last listing; 0 before the first.
     index: u64,
-    /// The last lookup has succeeded.
+    /// Whether the last lookup has succeeded.
     is_current: bool,
     has_healthy: bool,
     has_had_instance: bool,
@@ -65,7 +65,7 @@ struct State {
     drained: Vec<Address>,
     /// The reason to give while there is no instance.
     absence_reason: String,
-    /// Set while it is suspended.
+    /// When the next probe is due. `Some` while the target is suspended in favour of its failover targets.
     probe_at: Option<Instant>,
     /// Requests that have ended with 502 to 504 since the last success.
     unserved: u32,
@@ -75,7 +75,7 @@ struct State {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Delivery {
     NotSent,
-    /// Repeating it is charged to the retry budget.
+    /// The request was sent, so a retry is charged to the retry budget.
     Sent,
 }
 
@@ -170,12 +170,13 @@ impl Upstream {
         self.name().map(ToString::to_string).filter(|name| *name != self.spec.to_string())
     }
 
-    /// Whether a request has created it. Clients can create any number, so the log has no line for each.
+    /// Whether a request has created this upstream. Clients can create any number, so they are not logged one by one.
     fn is_on_demand(&self) -> bool {
         self.name().is_some() || self.options.is_passthrough
     }
 
-    /// Whether its name is known to be no invention of a visitor. In the mesh, config entries name the subsets.
+    /// Whether the name may appear in reports: it is configured or has had an instance, so no client has made it up. In
+    /// the mesh, config entries name the subsets.
     pub(crate) fn is_known(&self) -> bool {
         let is_subset = |name: &Name| self.spec.tag.is_some() && name.tag.is_none() && name.datacenter.is_none();
         self.name().is_none_or(is_subset) || self.state().has_had_instance
@@ -194,17 +195,17 @@ impl Upstream {
         self.state().balancer.values().len()
     }
 
-    /// Whether it has an instance that is not merely retained.
+    /// Whether the upstream has a healthy instance, and not only failing ones that are kept to meet a minimum.
     pub(crate) fn has_healthy(&self) -> bool {
         self.state().has_healthy
     }
 
-    /// See [`Listing::is_hidden`].
+    /// Whether the service has instances, and the token may read none of them.
     pub(crate) fn is_hidden(&self) -> bool {
         self.state().is_hidden
     }
 
-    /// Has its name looked up again, as if the token could read none of its instances.
+    /// Marks the instances as hidden by ACLs, so that the name is looked up again.
     pub(crate) fn hide(&self) {
         self.state().is_hidden = true;
     }
@@ -218,7 +219,7 @@ impl Upstream {
         Arc::clone(&self.state().registered_ports)
     }
 
-    /// Whether it is a name with instances that have no port. Calls to 80 and 443 depend on its list to find those.
+    /// Whether this is a requested name with instances that have no port, which calls to 80 and 443 can still reach.
     pub(crate) fn has_portless(&self) -> bool {
         self.name().is_some() && self.state().registered_ports.main.contains(&0)
     }
@@ -278,7 +279,7 @@ impl Upstream {
         }
     }
 
-    /// A proxy whose service has died still accepts connections, and responds with 503.
+    /// Counts a 502 to 504, and suspends the target after several. A proxy still responds after its service has died.
     pub(crate) fn count_unserved(&self) {
         let mut state = self.state();
         state.unserved = state.unserved.saturating_add(1);
@@ -288,7 +289,7 @@ impl Upstream {
         }
     }
 
-    /// Whether the caller should try it before its failover targets. While it is suspended, few callers do.
+    /// Whether to try this target before its failover targets. While it is suspended, only periodic probes do.
     pub(crate) fn should_try(&self) -> bool {
         let now = clock::now();
         let mut state = self.state();
@@ -409,12 +410,12 @@ impl Upstream {
         self.endpoints().iter().for_each(|endpoint| endpoint.close_idle());
     }
 
-    /// Whether it is reached by mutual TLS, apart from the instances in [`Listing::direct`].
+    /// Whether the instances are reached by mutual TLS, apart from those in [`Listing::direct`].
     pub(crate) fn is_in_mesh(&self) -> bool {
         self.connector.tls.is_some()
     }
 
-    /// See [`Balancer::results`]. A failure at any but its registered port says nothing about an instance.
+    /// The [`Balancer::results`] at registered main ports. A failure at another port says nothing about an instance.
     pub(crate) fn results(&self) -> Vec<(Address, Results)> {
         let mut results = self.state().balancer.results(clock::now());
         if let Some(port) = self.name().and_then(|name| name.port.as_ref()) {
@@ -425,7 +426,7 @@ impl Upstream {
         results
     }
 
-    /// The service that its instances belong to at present.
+    /// The service that the upstream currently stands for: `TAG.NAME` may be read as one name, or as tag and name.
     pub(crate) fn current_spec(&self) -> UpstreamSpec {
         let dotted = if self.is_dotted.load(Relaxed) { self.spec.dotted() } else { None };
         dotted.unwrap_or_else(|| self.spec.clone())
@@ -449,9 +450,9 @@ pub(crate) struct Lease {
     pub(crate) endpoint: Arc<Endpoint>,
     started: Instant,
     progress: Progress,
-    /// Set if the request's body is streamed.
+    /// The progress of the request's body, if that is streamed.
     pub(crate) upload: Option<watch::Receiver<UploadWait>>,
-    /// Set if the attempt is logged.
+    /// The entry for the access log, if the attempt is logged.
     pub(crate) access: Option<Box<AccessLogEntry>>,
 }
 
@@ -459,7 +460,7 @@ pub(crate) struct Lease {
 enum Progress {
     Waiting,
     Streaming,
-    /// With its `result` in the access log.
+    /// The attempt has ended. The text is its `result` in the access log.
     Ended(&'static str),
 }
 
@@ -474,7 +475,7 @@ impl Lease {
         &self.upstream.options
     }
 
-    /// Traffic that is passed through gives up on an address only for another one, as a client of DNS does.
+    /// The attempt's connect timeout. Passthrough traffic with one address has none, as for a client that uses DNS.
     pub(crate) fn connect_timeout(&self) -> Duration {
         let UpstreamOptions { connect_timeout, is_passthrough, .. } = self.upstream.options;
         if connect_timeout.is_zero() || (is_passthrough && self.upstream.size() == 1) {
@@ -499,12 +500,12 @@ impl Lease {
         }
     }
 
-    /// The attempt says nothing about the instance.
+    /// Ends the attempt without counting it for or against the instance.
     pub(crate) const fn discard(&mut self) {
         self.progress = Progress::Ended("cancelled");
     }
 
-    /// `outcome` gets the time since the attempt began. Only the start of a stream can be followed by another.
+    /// Records the outcome, computed from the time since the attempt began. Only `Started` can be followed by another.
     pub(crate) fn report(&mut self, outcome: impl FnOnce(Duration) -> Outcome) {
         if matches!(self.progress, Progress::Ended(_)) {
             return;

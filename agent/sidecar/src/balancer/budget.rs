@@ -2,12 +2,12 @@
 
 use lictor_base::time::Instant;
 
-/// Retries that each request earns.
+/// Retries that each request adds to the budget.
 const PER_REQUEST: f64 = 0.2;
-/// Retries that each second earns, for services with little traffic.
+/// Retries that each second adds to the budget, for services with little traffic.
 const PER_SECOND: f64 = 10.0;
 const INITIAL: f64 = 100.0;
-/// Enough for all requests that are in progress at an instance when it dies.
+/// The most retries that the budget holds: enough for all requests in progress at an instance that dies.
 const CAPACITY: f64 = 1000.0;
 
 #[derive(Debug)]
@@ -21,7 +21,7 @@ impl RetryBudget {
         Self { balance: INITIAL, updated_at: now }
     }
 
-    /// Counts a first attempt.
+    /// Credits the budget for a request's first attempt.
     pub(crate) fn deposit(&mut self, now: Instant) {
         let earned = PER_REQUEST + now.since(self.updated_at).as_secs_f64() * PER_SECOND;
         self.balance = (self.balance + earned).min(CAPACITY);

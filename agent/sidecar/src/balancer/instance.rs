@@ -8,7 +8,7 @@ pub(crate) struct Instance {
     pub(crate) address: Address,
     pub(crate) weight: u16,
     pub(crate) zone: String,
-    /// The ramp-up time that it publishes.
+    /// The time over which a new instance ramps up to its full weight, if its metadata sets one.
     pub(crate) slow_start: Option<Duration>,
 }
 

@@ -4,34 +4,34 @@ use super::{Averages, Fault, HANG_FACTOR, HANG_MIN, Instance, MemberId, OUTCOME_
 use lictor_base::time::Instant;
 use std::time::Duration;
 
-/// Added to every sample, in seconds, so that differences well below it do not count.
+/// Seconds added to every latency sample, so that differences well below this do not affect the choice.
 const LATENCY_FLOOR: f64 = 0.001;
-/// The share of a new sample in the moving average.
+/// The weight of a new sample in the moving average of the latency.
 const SMOOTHING: f64 = 0.125;
 /// A sample counts as at most this multiple of the average, so that one slow request does not make an instance slow.
 const SAMPLE_LIMIT: f64 = 4.0;
-/// The number of samples by which a change of the latency is judged.
+/// The number of samples in the long-term mean latency, against which a slowdown is detected.
 const HISTORY_MAX: f64 = 1024.0;
-/// An instance that was not picked for this long is measured anew. This is how a slow instance recovers.
+/// How long an instance's latency stays valid after its last pick. The expiry lets a slow instance recover.
 const LATENCY_LIFETIME: Duration = Duration::from_secs(2);
-/// Consecutive failures that make an outlier.
+/// Consecutive failures after which an instance is an outlier, and may be ejected.
 const FAILURE_LIMIT: u32 = 5;
-/// The number of failures that one hang counts as.
+/// The number of failures that one hung request counts as.
 const HANG_WEIGHT: u32 = 2;
 /// The share of a new sample in the error rate.
 const ERROR_SMOOTHING: f64 = 0.0625;
 const FIRST_EJECTION: Duration = Duration::from_secs(5);
 const LONGEST_EJECTION: Duration = Duration::from_secs(60);
-/// The least time between two requests to an instance on trial.
+/// Minimum time between two requests to an instance on trial, that is, between its ejection and its next success.
 const TRIAL_INTERVAL: Duration = Duration::from_millis(500);
-/// How long failures are reported without a new one.
+/// How long after its last failure an instance is still reported as failing.
 const FAILURE_MEMORY: Duration = Duration::from_secs(10);
 /// The share of its weight with which an instance begins to ramp up.
 const RAMP_START: f64 = 0.1;
 /// Weights are scaled so that a fraction of weight 1 is a whole number.
 const WEIGHT_SCALE: f64 = 1000.0;
 
-/// The state of an instance that has been an outlier, and has served nothing since.
+/// The state of a suspect: an instance that has failed repeatedly, and has served nothing since.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Suspicion {
     /// The instance first became an outlier at this time. A few bad requests can cause that too.
@@ -47,28 +47,28 @@ pub(super) struct Member<T> {
     pub(super) value: T,
     /// Requests or connections in progress.
     pub(super) active: u32,
-    /// `None` if it does not ramp up.
+    /// When the instance was added, which starts its ramp-up. `None` if it does not ramp up.
     added_at: Option<Instant>,
     picked_at: Instant,
-    /// When it last responded. The start of a stream does not count, since an instance may hang after it.
+    /// When the instance last responded. The start of a stream does not count, since it may hang after that.
     pub(super) responded_at: Instant,
     /// Since when attempts have been in progress without any response or connection.
     silent_since: Option<Instant>,
-    /// The moving average in seconds.
+    /// The moving average of the latency, in seconds.
     pub(super) latency: Option<f64>,
     /// The mean of about the last [`HISTORY_MAX`] samples in seconds.
     usual_latency: Option<f64>,
     sample_count: f64,
-    /// The next sample replaces the average.
+    /// Whether `latency` is outdated, so that the next sample replaces it.
     latency_expired: bool,
     failures: u32,
     failed_at: Instant,
     pub(super) suspicion: Option<Suspicion>,
-    /// Since it became a suspect, or else since another instance last was an outlier.
+    /// Successes and failures since this instance became a suspect, or else since any other last was an outlier.
     pub(super) results: Results,
-    /// Whether it was ejected when it last was an outlier.
+    /// Whether the instance was ejected when it last was an outlier.
     was_ejected: bool,
-    /// Whether its last failure came after the start of a stream, so that another start proves nothing.
+    /// Whether the last failure came in the middle of a stream. If so, starting another is no sign of recovery.
     fails_after_start: bool,
     /// The moving average of the share of errors and failures.
     pub(super) error_rate: f64,
@@ -113,7 +113,7 @@ impl<T> Member<T> {
         if now.since(self.picked_at) < LATENCY_LIFETIME { self.latency } else { None }
     }
 
-    /// `None` if it has not been picked lately.
+    /// The instance's error rate and latency. `None` if it has not been picked lately.
     pub(super) fn averages(&self, now: Instant) -> Option<Averages> {
         (now.since(self.picked_at) < OUTCOME_LIFETIME && self.picked_at != Instant(0)).then(|| Averages {
             address: self.instance.address.clone(),
@@ -139,7 +139,7 @@ impl<T> Member<T> {
         }
     }
 
-    /// Whether it is silent for, or responds after, much more than its own responses used to take.
+    /// Whether the instance's latency, or its current silence, is far above its long-term mean latency.
     pub(super) fn has_slowed(&self, now: Instant) -> bool {
         let usual = self.usual_latency.map_or(HANG_MIN, Duration::from_secs_f64);
         let silence = self.silent_since.map(|since| now.since(since));
@@ -205,7 +205,7 @@ impl<T> Member<T> {
         }
     }
 
-    /// A hang costs its client the whole timeout, so it counts as several failures.
+    /// Records a hung request. It counts as several failures, since it costs its client the whole timeout.
     pub(super) fn observe_hang(&mut self, now: Instant) {
         let failures = if self.suspicion == Some(Suspicion::FailsAlone) { FAILURE_LIMIT } else { HANG_WEIGHT };
         for _ in 0..failures {
@@ -231,7 +231,7 @@ impl<T> Member<T> {
         self.ejection.is_some_and(|(end, _)| now < end)
     }
 
-    /// Whether it is a suspect whose ejection has ended.
+    /// Whether the instance is a suspect whose ejection has ended.
     pub(super) fn is_on_trial(&self, now: Instant) -> bool {
         self.suspicion.is_some() && self.was_ejected && !self.is_ejected(now)
     }
@@ -244,16 +244,16 @@ impl<T> Member<T> {
         self.time_without_failure(now) < FAILURE_MEMORY
     }
 
-    /// An ejection does not count, since it gets no requests then.
+    /// The time since the last failure, or since the end of an ejection, during which the instance got no requests.
     fn time_without_failure(&self, now: Instant) -> Duration {
         now.since(self.ejection.map_or(self.failed_at, |(end, _)| end.max(self.failed_at)))
     }
 
-    /// Begins or confirms the suspicion of an outlier, and ejects it if `may_eject`.
+    /// Makes this outlier a suspect, or confirms it as one, and ejects it if `may_eject`.
     pub(super) fn suspect(&mut self, now: Instant, others_serve: bool, may_eject: bool) {
         self.suspicion = Some(match self.suspicion {
             None => Suspicion::Unconfirmed(now),
-            // These requests may belong to the first burst.
+            // Failures this early may belong to the burst that began the suspicion, so they do not confirm it.
             Some(Suspicion::Unconfirmed(since)) if self.picked_at < since + FIRST_EJECTION => {
                 Suspicion::Unconfirmed(since)
             }
@@ -267,7 +267,7 @@ impl<T> Member<T> {
         }
     }
 
-    /// An ejection that soon follows another takes twice as long.
+    /// Ejects the instance. An ejection that soon follows another lasts twice as long.
     fn eject(&mut self, now: Instant) {
         let recent = self.ejection.filter(|(end, _)| now.since(*end) < LONGEST_EJECTION);
         let length = recent.map_or(FIRST_EJECTION, |(_, length)| (length * 2).min(LONGEST_EJECTION));
@@ -280,7 +280,7 @@ impl<T> Member<T> {
     }
 }
 
-/// The average after a sample that has this share in it.
+/// Updates a moving average with a sample. `share` is the sample's weight, from 0 to 1.
 fn with_sample(average: Option<f64>, sample: f64, share: f64) -> f64 {
     average.map_or(sample, |average| average + share * (sample.min(average * SAMPLE_LIMIT) - average))
 }

@@ -36,16 +36,16 @@ const LATENCY_TOLERANCE: f64 = 2.0;
 
 /// Error rates within this distance of each other count as equal.
 const ERROR_TOLERANCE: f64 = 0.15;
-/// A request hangs if its client gives up after this multiple of the usual latency, and after at least this time.
+/// An abandoned request counts as hung after this multiple of the usual latency, but not before `HANG_MIN`.
 const HANG_FACTOR: u32 = 4;
 const HANG_MIN: Duration = Duration::from_millis(100);
 /// How long an outcome stays relevant for judging later ones.
 const OUTCOME_LIFETIME: Duration = Duration::from_secs(60);
 
-/// The most picks that lie between two trials.
+/// Maximum number of other picks between two requests to instances on trial after an ejection.
 const TRIAL_GAP_MAX: u64 = 3;
 
-/// Names an instance for as long as it stays in the list.
+/// Identifies an instance for as long as it stays in the balancer's list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct MemberId(u64);
 
@@ -57,12 +57,12 @@ pub(crate) enum Outcome {
     Started(Duration),
     /// The streamed response or the TCP connection has ended without an error.
     Finished,
-    /// Normal for some protocols, and a fault for others: the instance has sent something and closed first, perhaps with
-    /// "too many clients", or the client has closed without a response.
+    /// An end that is normal for some protocols, and a fault for others: the instance has sent something, perhaps "too
+    /// many clients", and closed first; or the client has closed without a response.
     Inconclusive,
     /// The instance works, but has not served the request, as with 429. This ejects nothing.
     Error,
-    /// Has no latency: an instance that fails quickly must not attract traffic.
+    /// The attempt has failed. It gives no latency sample, so that an instance that fails fast attracts no traffic.
     Failure(Fault),
     /// The client gave up after this time, which is a lower bound of the latency.
     Abandoned(Duration),
@@ -71,7 +71,7 @@ pub(crate) enum Outcome {
     Stalled(Duration),
 }
 
-/// A member that may be picked. Its share of the draws is `start..start + weight`.
+/// A member that may be picked. A random number in `start..start + weight` selects it.
 #[derive(Clone, Copy, Debug)]
 struct Candidate {
     member: usize,
@@ -79,11 +79,11 @@ struct Candidate {
     weight: u64,
 }
 
-/// What candidates of different weights are compared with.
+/// Statistics of the candidates, used to keep an instance with a low weight from exceeding its share.
 #[derive(Clone, Copy, Debug)]
 struct Weighting {
     heaviest: u16,
-    /// In seconds: the latency that half of the total weight achieves.
+    /// The median latency of the candidates by weight, in seconds.
     median_latency: f64,
 }
 
@@ -94,23 +94,23 @@ pub(crate) struct Balancer<T> {
     next_id: u64,
     zone: String,
     slow_start: Duration,
-    /// Cached, so that a pick takes logarithmic time.
+    /// The members that may be picked now. Cached, so that a pick takes logarithmic time.
     candidates: Vec<Candidate>,
     refresh_at: Instant,
     /// Set if the candidates have different weights in the catalog.
     weighting: Option<Weighting>,
-    /// The moving average of all instances.
+    /// The moving average of the latency over all instances.
     usual_latency: Option<Duration>,
     /// When any instance last completed an exchange.
     completed_at: Option<Instant>,
     recent: RecentAttempts,
-    /// The picks until the next trial.
+    /// The number of picks before an instance on trial after an ejection may be picked again.
     trial_gap: u64,
     rng: Rng,
 }
 
 impl<T> Balancer<T> {
-    /// `slow_start` applies to instances without a ramp-up time of their own.
+    /// Creates an empty balancer. `slow_start` is the ramp-up time of instances that set none.
     pub(crate) fn new(slow_start: Duration, rng: Rng) -> Self {
         Self {
             members: Vec::new(),
@@ -133,7 +133,7 @@ impl<T> Balancer<T> {
         self.invalidate();
     }
 
-    /// Removes the other instances, so that the next update creates them anew.
+    /// Removes the instances for which `keeps` is false, so that the next update creates them anew.
     pub(crate) fn retain(&mut self, keeps: impl Fn(&T) -> bool) {
         self.members.retain(|member| keeps(&member.value));
         self.invalidate();
@@ -141,7 +141,7 @@ impl<T> Balancer<T> {
 
     /// Replaces the list. Instances at a known address keep their state.
     pub(crate) fn update(&mut self, now: Instant, instances: Vec<Instance>, create: impl Fn(&Address) -> T) {
-        // Ramping up needs other instances to take the traffic meanwhile.
+        // The first instances do not ramp up: no others could take the traffic meanwhile.
         let added_at = (!self.members.is_empty()).then_some(now);
         let mut listed: BTreeMap<Address, Instance> =
             instances.into_iter().map(|instance| (instance.address.clone(), instance)).collect();
@@ -200,7 +200,7 @@ impl<T> Balancer<T> {
         Some((member.id, &member.value))
     }
 
-    /// Returns whether this outcome has ejected the instance.
+    /// Records the outcome of an attempt. Returns whether it has ejected the instance.
     pub(crate) fn report(&mut self, now: Instant, id: MemberId, outcome: Outcome) -> bool {
         self.record(now, id, outcome, false)
     }
@@ -249,7 +249,7 @@ impl<T> Balancer<T> {
             _ if self.members[position].suspicion.is_some() => {}
             Outcome::Success(_) | Outcome::Started(_) => self.recent.push(true),
             Outcome::Failure(_) => self.recent.push(false),
-            // At a suspect, which has served nothing meanwhile, the same request could count as a hang.
+            // Count this as a failure, as it would be at a suspect, so that the comparison with suspects is fair.
             Outcome::Abandoned(waited) if waited >= HANG_MIN => self.recent.push(false),
             _ => {}
         }
@@ -257,9 +257,9 @@ impl<T> Balancer<T> {
         self.members[position].is_outlier() && self.suspect(now, position)
     }
 
-    /// Returns whether this outlier is ejected.
+    /// Makes an outlier a suspect, and ejects it if the limit allows. Returns whether it was ejected.
     fn suspect(&mut self, now: Instant, position: usize) -> bool {
-        // Earlier results say nothing about this fault.
+        // Reset the healthy instances' results, so that they cover the same period as the suspect's.
         for member in self.members.iter_mut().filter(|member| member.suspicion.is_none()) {
             member.results = Results::default();
         }
@@ -285,8 +285,9 @@ impl<T> Balancer<T> {
         self.members.iter().filter(|member| member.is_ejected(now)).count()
     }
 
-    /// The instances that fail alone, and then those that serve. While the others fail too, it has only failing ones, which
-    /// operators see but the leader does not count. Empty while none has failed a trial.
+    /// The results for the leader: the instances that fail while others serve, then those that serve. If the others
+    /// fail too, it lists only failing ones, which operators see but the leader does not count. Empty until an instance
+    /// has failed again after its ejection.
     pub(crate) fn results(&self, now: Instant) -> Vec<(Address, Results)> {
         let members = |suspicion| self.members.iter().filter(move |member| member.suspicion == suspicion);
         let failing = |suspicion| members(Some(suspicion)).filter(|member| member.has_failed_recently(now));
@@ -315,8 +316,8 @@ impl<T> Balancer<T> {
         self.refresh_at = Instant(0);
     }
 
-    /// The candidates are the untried members of the best rank: own zone, other zones, those on trial whose turn it is not,
-    /// and ejected ones.
+    /// Recomputes the candidates: the untried members of the best rank. The ranks are, in order: own zone, other zones,
+    /// on trial but not due, and ejected.
     fn refresh(&mut self, now: Instant, tried: &[MemberId]) {
         let rank = |member: &Member<T>| {
             let is_remote = !self.zone.is_empty() && member.instance.zone != self.zone;
@@ -355,7 +356,7 @@ impl<T> Balancer<T> {
         Some(Weighting { heaviest, median_latency })
     }
 
-    /// Whether the first draw stands, so that lighter instances get their share and no more.
+    /// Whether to keep the first of two random choices, so that a low-weight instance gets no more than its share.
     fn keeps_share(&self, now: Instant, first: &Member<T>, second: &Member<T>) -> bool {
         self.weighting.is_some_and(|Weighting { heaviest, median_latency }| {
             first.instance.weight.min(second.instance.weight) < heaviest
@@ -372,7 +373,7 @@ impl<T> Balancer<T> {
         if self.keeps_share(now, &self.members[first.member], &self.members[second.member]) {
             return false;
         }
-        // An instance that fails quickly would look both idle and fast.
+        // Avoid an instance with more errors: failing quickly makes it look both idle and fast.
         if self.members[second.member].error_rate > self.members[first.member].error_rate + ERROR_TOLERANCE {
             return false;
         }

@@ -38,7 +38,7 @@ pub(crate) struct Averages {
     pub(crate) latency: Option<Duration>,
 }
 
-/// One bit for each of the last attempts at any instance that is no suspect: whether it has succeeded.
+/// One bit for each recent attempt, set if it succeeded. Attempts at instances suspected of failing are left out.
 #[derive(Default)]
 pub(super) struct RecentAttempts(u32);
 
@@ -49,7 +49,7 @@ impl RecentAttempts {
         self.0 = (self.0 << 1 | u32::from(has_succeeded)) % (1 << Self::LENGTH);
     }
 
-    /// Whether all but one have succeeded, which is the leader's limit of 5 %.
+    /// Whether at most one of the last 20 attempts has failed, which matches the leader's limit of 5 %.
     pub(super) const fn are_served(&self) -> bool {
         self.0.count_ones() >= Self::LENGTH - 1
     }

@@ -12,13 +12,13 @@ use std::sync::Arc;
 
 pub(super) struct ExposedConfig {
     pub(super) path: String,
-    /// Empty if any client may connect.
+    /// The networks that may connect; empty if any client may.
     pub(super) clients: Vec<Network>,
     pub(super) local: Arc<Upstream>,
     pub(super) forwarding: Arc<ForwardingPolicy>,
 }
 
-/// The configuration is removed when the listener closes, so that its remaining connections get 404.
+/// The state of an exposed path's listener. It becomes `None` on close, so that remaining connections get 404.
 #[derive(Default)]
 pub(super) struct Exposed(pub(super) ArcSwapOption<ExposedConfig>);
 
@@ -38,7 +38,7 @@ impl Router for Exposed {
         HttpSettings::default().normalize(head)?;
         let config = self.0.load_full().filter(|config| head.uri.path() == config.path);
         let config = config.ok_or_else(|| Rejection::new(StatusCode::NOT_FOUND, "this path is not exposed"))?;
-        // No client is identified here, and a tunnel would reach other paths.
+        // Clients here are unauthenticated, so drop a claimed identity. An upgrade could reach other paths.
         head.headers.remove(CLIENT_CERT);
         head.headers.remove(UPGRADE);
         Plan::with_targets(std::iter::once(&config.local), Some(Arc::clone(&config.forwarding)))

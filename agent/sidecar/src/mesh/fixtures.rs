@@ -8,7 +8,7 @@ pub(super) fn document<T: DeserializeOwned>(json: Value) -> T {
     serde_json::from_value(json).unwrap()
 }
 
-/// From `METHOD URI name:value…`.
+/// Parses a request head from `METHOD URI name:value…`.
 pub(super) fn head(text: &str) -> request::Parts {
     let mut words = text.split(' ');
     let builder = Request::builder().method(words.next().unwrap()).uri(words.next().unwrap());

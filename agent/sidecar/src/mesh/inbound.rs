@@ -68,7 +68,7 @@ impl HttpSettings {
         }
     }
 
-    /// Leaves the request with one host and a normalized path, so that intentions see what the service will.
+    /// Rewrites a request to have one host and a normalized path, so that intentions see what the service will.
     pub(super) fn normalize(self, head: &mut request::Parts) -> Result<(), Rejection> {
         let invalid = |reason: &str| Rejection::new(StatusCode::BAD_REQUEST, reason);
         if self.headers_max_kb.is_some_and(|max| head_size(head).div_ceil(1024) > max) {
@@ -81,7 +81,7 @@ impl HttpSettings {
             return Err(invalid("the request has several hosts"));
         }
 
-        // A lenient service might read these as another method, or find another request in the body.
+        // Reject unusual methods and codings: a lenient service might see another method, or a smuggled request.
         if head.method.as_str().bytes().any(|byte| byte.is_ascii_lowercase()) {
             return Err(invalid("the request's method is not in upper case"));
         }
@@ -141,7 +141,7 @@ fn head_size(head: &request::Parts) -> u64 {
 pub(super) struct InboundConfig {
     /// The service behind the proxy.
     pub(super) local: Arc<Upstream>,
-    /// `None` for TCP.
+    /// How HTTP requests are forwarded. `None` if the service's protocol is TCP.
     pub(super) http: Option<Arc<ForwardingPolicy>>,
     pub(super) rules: HttpSettings,
     pub(super) policy: Arc<Policy>,
@@ -157,7 +157,7 @@ pub(super) struct Inbound {
     /// Wakes the TCP connections when the intentions change.
     policy_changes: watch::Sender<()>,
     connections: AtomicU64,
-    /// Separate, so that failed handshakes do not hide denials.
+    /// Limits the log lines about failed handshakes, separately so that they do not hide denials.
     handshake_log_throttle: OncePerMinute,
     denial_log_throttle: OncePerMinute,
 }
@@ -198,7 +198,7 @@ impl Inbound {
         }
     }
 
-    /// Ends the access of the connections that remain when the listener closes.
+    /// Denies everything on the connections that remain after the listener has closed.
     pub(super) fn deny_all(&self) {
         let policy = Arc::new(Policy::new(&Intentions::default()));
         self.configure(InboundConfig { policy, ..InboundConfig::clone(&self.config.load()) });
@@ -232,7 +232,7 @@ impl Inbound {
         self.connections.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// `others` is the number of connections that are already open.
+    /// Checks the connection limit, and does the TLS handshake. `others` is the number of connections already open.
     async fn accept(&self, socket: TcpStream, others: u64) -> io::Result<Accepted> {
         let config = self.config.load_full();
         if others >= config.connections_max {
@@ -245,7 +245,7 @@ impl Inbound {
         Ok(Accepted { stream, identity, is_http: config.http.is_some() })
     }
 
-    /// The connection is closed when the intentions no longer allow it.
+    /// Relays a TCP connection to the local service, and closes it when the intentions no longer allow it.
     async fn serve_tcp(&self, stream: Stream, source: &str, owner: Owner) {
         let mut changes = self.policy_changes.subscribe();
         let Some(local) = self.authorize_connection(source) else { return };
@@ -291,7 +291,7 @@ impl Router for Client {
     fn route(&self, head: &mut request::Parts) -> Result<Plan, Rejection> {
         let config = self.inbound.config.load();
         config.rules.normalize(head)?;
-        // Replaced and not extended, so that a client cannot claim another identity.
+        // Replace the header instead of appending to it, so that a client cannot claim another identity.
         match &self.client_cert {
             Some(value) if !config.rules.removes_client_cert => head.headers.insert(CLIENT_CERT, value.clone()),
             _ => head.headers.remove(CLIENT_CERT),

@@ -25,7 +25,7 @@ type Decision = Result<(), Denial>;
 
 enum Rule {
     Fixed(Decision),
-    /// The first that matches decides.
+    /// HTTP permissions, of which the first that matches decides.
     Permissions(Vec<(Matcher, Decision)>),
 }
 
@@ -48,13 +48,14 @@ impl Rule {
 
 /// The intentions of one destination, with their conditions compiled.
 pub(super) struct Policy {
-    /// By source, or the wildcard.
+    /// The rules, by source service or `*`.
     rules: HashMap<String, Rule>,
     default: Decision,
 }
 
 impl Policy {
-    /// A longer path with escapes, dots or parameters is denied, since its interpretations would take too much memory.
+    /// Maximum length, in bytes, of a path with escapes, dots or parameters. It bounds the memory of its
+    /// interpretations.
     const AMBIGUOUS_PATH_MAX: usize = 8 << 10;
 
     pub(super) fn new(intentions: &Intentions) -> Self {
@@ -68,7 +69,7 @@ impl Policy {
         }
     }
 
-    /// What is denied because it cannot be enforced.
+    /// Warnings about the intentions that deny everything because they cannot be enforced.
     pub(super) fn problems(&self) -> impl Iterator<Item = String> {
         self.rules.iter().filter_map(|(source, rule)| match rule {
             Rule::Fixed(Err(Denial::Regex(error))) => Some(format!("all requests from {source:?} are denied: {error}")),
@@ -76,7 +77,7 @@ impl Policy {
         })
     }
 
-    /// Whether an intention for exactly this source has denied the call, and not because it cannot be enforced.
+    /// Whether a denial is deliberate: it comes from an enforceable intention that names exactly this source.
     pub(super) fn is_intended(&self, source: &str, denial: &Denial) -> bool {
         self.rules.contains_key(source) && !matches!(denial, Denial::NotHttp | Denial::Regex(_))
     }
@@ -93,7 +94,7 @@ impl Policy {
         }
     }
 
-    /// `head` must be normalized already, exactly as the service will receive it.
+    /// Authorizes an HTTP request. `head` must be normalized already, exactly as the service will receive it.
     pub(super) fn authorize_request(&self, source: &str, head: &request::Parts) -> Decision {
         let Some(Rule::Permissions(permissions)) = self.rule(source) else { return self.authorize_connection(source) };
         let decide = |matches: &dyn Fn(&Matcher) -> bool| {

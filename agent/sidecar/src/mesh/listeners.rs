@@ -49,7 +49,7 @@ enum Handler {
 
 struct Listener {
     handler: Handler,
-    /// `None` until its port is open.
+    /// The task that accepts connections. `None` until the port is open.
     task: Option<AbortHandle>,
 }
 
@@ -71,7 +71,7 @@ pub(super) struct Listeners<'a> {
     /// The state of inbound traffic. It outlives a listener, so that open connections get new intentions even if the
     /// port has changed.
     inbound: Option<Arc<Inbound>>,
-    /// The intentions as they were compiled, since that takes long if there are many.
+    /// The last intentions with their compiled form. Cached, since compiling many takes long.
     policy: Option<(Arc<Intentions>, Arc<Policy>)>,
 }
 
@@ -80,7 +80,7 @@ impl<'a> Listeners<'a> {
         Self { context, targets: Targets::new(context, None), listeners: BTreeMap::new(), inbound: None, policy: None }
     }
 
-    /// Applies at once to open listeners. New ones wait for [`Self::open`].
+    /// Applies a snapshot. Open listeners change at once; new ones wait for [`Self::open`].
     pub(super) fn configure(&mut self, snapshot: &Snapshot, sidecar: &Sidecar, warnings: &mut Vec<String>) {
         let mut handlers = BTreeMap::new();
         for (upstream, settings, outbound) in &*sidecar.upstreams {
@@ -131,7 +131,7 @@ impl<'a> Listeners<'a> {
         }
     }
 
-    /// Tries every closed port, and returns the first error.
+    /// Tries to open the port of every listener that has none yet, and returns the first error.
     pub(super) fn open(&mut self) -> Result<(), Error> {
         let mut result = Ok(());
         for (address, listener) in self.listeners.iter_mut().filter(|(_, listener)| listener.task.is_none()) {
@@ -285,7 +285,8 @@ pub(super) fn positive(number: impl TryInto<u64>) -> Option<u64> {
     number.try_into().ok().filter(|number| *number > 0)
 }
 
-/// Nothing is queued, so each limit bounds what is in progress. HTTP/1 needs a connection for each request.
+/// An upstream's maximum of requests or connections in progress: the lowest of its limits that applies. Nothing is
+/// queued, and HTTP/1 needs a connection for each request.
 pub(super) fn active_max(settings: &UpstreamConfig, protocol: &str) -> u64 {
     let limits = settings.limits.clone().unwrap_or_default();
     let connections = if matches!(protocol, "http2" | "grpc") { None } else { limits.max_connections };
@@ -314,7 +315,7 @@ fn parse_ip(text: &str) -> Result<IpAddr, ListenerError> {
     ip.ok_or_else(|| ListenerError::Address(text.to_owned()))
 }
 
-/// Configuration in Envoy's own format may restrict traffic, so it cannot be ignored.
+/// Fails if an `envoy_*_json` setting is present. It may restrict traffic, so it cannot be ignored.
 fn refuse_envoy_json(settings: [(&'static str, &String); 2]) -> Result<(), ListenerError> {
     let given = settings.into_iter().find(|(_, json)| !json.is_empty());
     given.map_or(Ok(()), |(key, _)| Err(ListenerError::EnvoyJson(key)))

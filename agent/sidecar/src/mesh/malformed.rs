@@ -3,10 +3,10 @@
 use super::path::{EscapedSlashes, Normalization, Normalized, other_interpretations};
 use lictor_base::malformed::Verdict;
 
-/// Longer paths are denied before their readings are listed.
+/// The length, in bytes, above which an ambiguous path is rejected instead of having its interpretations listed.
 const LENGTH_MAX: usize = 256;
 
-/// The path of a request. Under every setting it stays on this host, and a normalized one has no segment of dots.
+/// Fuzz target for path normalization. Checks that no setting leads to another host or leaves `.` or `..` segments.
 pub fn path(bytes: &[u8]) -> Verdict {
     let target = http::uri::PathAndQuery::try_from(bytes).map_err(|error| error.to_string())?;
     let path = Some(target.path()).filter(|path| path.starts_with('/')).ok_or("the path is not absolute")?;

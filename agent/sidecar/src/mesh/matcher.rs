@@ -1,4 +1,4 @@
-//! Conditions on an HTTP request, for routes and intentions. They mean what they mean to Envoy.
+//! Conditions on an HTTP request, for routes and intentions, with Envoy's semantics.
 
 use http::header::HOST;
 use http::request;
@@ -30,7 +30,7 @@ enum Pattern {
 }
 
 impl Pattern {
-    /// From the first of the alternatives that is set.
+    /// A pattern from the first of `texts` that is not empty, or else from `regex`.
     fn new(texts: &[(&str, Position)], regex: &str, ignores_case: bool) -> Result<Self, RegexError> {
         if let Some(&(text, position)) = texts.iter().find(|(text, _)| !text.is_empty()) {
             return Ok(Self::Text { text: text.to_owned(), position, ignores_case });
@@ -88,7 +88,7 @@ impl Header {
         Ok(Self { name: name.to_ascii_lowercase(), pattern, is_inverted: header.invert, is_of_denial: false })
     }
 
-    /// An absent header satisfies an inverted `Present`, and every inverted condition of a denial.
+    /// Whether a request meets the condition. An absent header meets only an inverted `Present` or an inverted denial.
     fn matches(&self, head: &request::Parts) -> bool {
         let Some(joined) = self.value(head) else {
             return self.is_inverted && (self.is_of_denial || matches!(self.pattern, Pattern::Any));
@@ -100,7 +100,7 @@ impl Header {
         is_match(&joined) || (self.is_of_denial && lines.any(|line| is_match(&line)))
     }
 
-    /// Repeated headers are joined by commas.
+    /// The value of this header or pseudo-header in a request. Repeated lines are joined by commas.
     fn value<'a>(&self, head: &'a request::Parts) -> Option<Cow<'a, str>> {
         let name = match (self.name.as_str(), head.uri.authority()) {
             (":method", _) => return Some(head.method.as_str().into()),
@@ -123,7 +123,7 @@ pub(super) struct Matcher {
     ignores_final_slash: bool,
     headers: Vec<Header>,
     parameters: Vec<(String, Pattern)>,
-    /// Empty for any.
+    /// The methods that match; empty if any does.
     methods: Vec<String>,
 }
 
@@ -159,7 +159,7 @@ impl Matcher {
         patterns.any(|pattern| self.matches_path(pattern, path)) && self.matches_apart_from_path(head)
     }
 
-    /// Widens the conditions to what a service may take for the same request.
+    /// Widens the conditions for a `deny` permission, to cover every spelling that a service may treat as equal.
     pub(super) fn into_denial(mut self) -> Self {
         for path in [&mut self.path].into_iter().chain(&mut self.decoded_path) {
             let Pattern::Text { text, position, ignores_case } = path else { continue };

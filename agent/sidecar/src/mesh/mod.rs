@@ -42,7 +42,7 @@ use tokio::time::{sleep, timeout};
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 const BIND_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
-/// What the listeners and the requested names share.
+/// The state shared by the mesh's listeners and the lookups of names at `-http-proxy`.
 pub(crate) struct MeshContext<'a> {
     settings: &'a Settings,
     proxy: &'a Proxy,
@@ -111,7 +111,7 @@ impl<'a> Mesh<'a> {
         result
     }
 
-    /// Without a new snapshot, the last one stays in force.
+    /// Applies each new snapshot, and retries closed ports. After an error, the last snapshot stays in force.
     pub(crate) async fn maintain(&mut self) -> Infallible {
         let mut logged = None;
         loop {

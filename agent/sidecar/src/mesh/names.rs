@@ -1,7 +1,7 @@
 //! Looks up the names that are requested at `-http-proxy`, in the mesh.
 //!
-//! Each name is followed as a copy of this proxy with that one upstream, so that it waits for no other. Only what concerns its
-//! targets is read from the agent.
+//! Each name gets its own stream of snapshots, as if this proxy had only that upstream, so that no name waits for
+//! another. Only the data about its targets is read from the agent; the rest is copied from the proxy's snapshot.
 
 use super::listeners::{ListenerError, check_upstream};
 use super::outbound::OutboundConfig;
@@ -20,7 +20,7 @@ use lictor_mesh::{Data, Leaf, Registration, Resource, Role, Roots, Snapshot, Sna
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// What all names take from the proxy's own configuration.
+/// The parts of the proxy's configuration that are copied into the snapshot of each requested name.
 #[derive(Clone, PartialEq)]
 struct Template {
     registration: Arc<Registration>,
@@ -45,7 +45,7 @@ impl Template {
         let own = &self.registration.proxy;
         let datacenter = spec.datacenter.clone().unwrap_or_default();
         let upstream = Upstream { destination_name: spec.service.clone(), datacenter, ..Upstream::default() };
-        // One upstream cannot exceed the limit, which is above that of an entry.
+        // Merging fails only above a size limit, which one upstream cannot reach.
         let upstreams = self.registration.merge_upstreams(vec![upstream], &self.defaults).unwrap_or_default();
         let envoy_extensions =
             own.envoy_extensions.iter().filter(|extension| extension.may_restrict()).cloned().collect();
@@ -54,7 +54,7 @@ impl Template {
     }
 }
 
-/// Never returns.
+/// Looks up and watches each name that is requested at `-http-proxy`. Never returns.
 pub(crate) async fn maintain(agent: &impl Agent, context: &MeshContext<'_>, names: &Names) {
     let templates = Templates::default();
     let lookups = names.table.maintain(|name| {
@@ -82,7 +82,7 @@ async fn update_template(agent: &impl Agent, context: &MeshContext<'_>, template
     }
 }
 
-/// A part of the current value, and of each later one.
+/// A stream of `part` applied to the channel's current value, and to each later one.
 fn subscribe<'a, T: 'a, P: 'a>(
     values: &watch::Sender<Option<T>>,
     part: impl Fn(&T) -> P + 'a,
@@ -120,11 +120,11 @@ async fn follow<'a>(
         Resource::Roots => subscribe(templates, |template| Data::Roots(Arc::clone(&template.roots))),
         Resource::Leaf(_) => subscribe(templates, |template| Data::Leaf(Arc::clone(&template.leaf))),
         Resource::MeshEntry => subscribe(templates, |template| Data::MeshEntry(Arc::clone(&template.mesh))),
-        // The proxy's own snapshot applies them.
+        // A name needs no intentions: the proxy's own snapshot enforces them.
         Resource::Intentions(_) => stream::iter([Data::Intentions(Arc::default())]).boxed_local(),
         _ => {
             let mut resource = resource.clone();
-            // A proxy inherits the tags of its service.
+            // Apply the name's tag. It also selects proxies, which inherit the tags of their service.
             if let Resource::Instances { service, connect: true, tag, .. } | Resource::Direct { service, tag, .. } =
                 &mut resource
                 && *service == watched.service
@@ -169,7 +169,7 @@ fn configure(snapshot: &Snapshot, spec: &UpstreamSpec, targets: &mut Targets<'_>
     if spec.tag.is_some() && outbound.chain.targets.values().any(has_gateway) {
         return Err(NameError::TagAtGateway);
     }
-    // The responses name an unusable route.
+    // Warnings are dropped, since error responses already name an unusable route.
     let config = OutboundConfig::new(targets, spec.listen, false, settings, outbound, datacenter, &mut Vec::new());
     targets.finish();
     if !snapshot.warnings.is_empty() && !config.has_instances() {

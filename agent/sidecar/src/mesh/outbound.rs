@@ -21,12 +21,12 @@ pub(super) struct OutboundConfig {
     service: String,
     is_http: bool,
     table: RouteTable,
-    /// One for each target of the chain.
+    /// The balancers, one for each target of the discovery chain.
     targets: Vec<Arc<Upstream>>,
 }
 
 impl OutboundConfig {
-    /// `forces_http` overrides the protocol `tcp`.
+    /// Compiles an upstream's discovery chain. `forces_http` treats its traffic as HTTP even if the protocol is `tcp`.
     pub(super) fn new(
         balancers: &mut Targets<'_>,
         listen: SocketAddr,
@@ -72,7 +72,7 @@ impl OutboundConfig {
         Self { service: chain.service_name.clone(), is_http, table, targets }
     }
 
-    /// In order of preference.
+    /// The balancers of a destination's targets, in order of preference.
     fn targets_of(&self, destination: &routes::Destination) -> impl Iterator<Item = &Arc<Upstream>> {
         destination.targets.iter().filter_map(|position| self.targets.get(*position))
     }
@@ -114,7 +114,7 @@ impl Outbound {
         let is_http = config.is_http;
         let stream = Stream::plain(socket);
         let plan = if is_http { None } else { config.route_connection().ok() };
-        // An HTTP connection belongs to no target, so the first counts it.
+        // An HTTP connection may use several targets, so it counts in the metrics of the first.
         if let Some(counted) = plan.as_ref().map(|plan| &plan.upstream).or_else(|| config.targets.first()) {
             counted.count(|counters| counters.connections += 1);
         }

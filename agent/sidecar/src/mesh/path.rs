@@ -29,13 +29,13 @@ pub(super) enum Normalized<'a> {
     Reject,
 }
 
-/// No normalization changes such a path, and it has only one interpretation.
+/// Whether a path has only one interpretation, so that no normalization changes it.
 fn is_plain(path: &str) -> bool {
     !path.bytes().any(|byte| matches!(byte, b'%' | b'\\' | b';')) && !path.contains("//") && !path.contains("/.")
 }
 
 impl Normalization {
-    /// `path` begins with a slash, and has no query.
+    /// Normalizes `path`, which must begin with a slash and have no query.
     pub(super) fn apply(self, path: &str) -> Normalized<'_> {
         if is_plain(path) {
             return Normalized::Forward(path.into());
@@ -90,7 +90,7 @@ pub(super) fn other_interpretations(path: &str, length_max: usize) -> Option<Vec
     Some(interpretations)
 }
 
-/// `None` if the result is invalid.
+/// A copy of `uri` with another path. `None` if the result is invalid.
 pub(super) fn replace_path(uri: &Uri, path: &str) -> Option<Uri> {
     let mut parts = uri.clone().into_parts();
     let target = uri.query().map_or_else(|| path.to_owned(), |query| format!("{path}?{query}"));
@@ -118,7 +118,7 @@ fn unescape(path: &str, is_selected: impl Fn(u8) -> bool) -> String {
     out
 }
 
-/// RFC 3986, section 5.2.4.
+/// Resolves `.` and `..` segments (RFC 3986, section 5.2.4).
 fn remove_dots(path: &str) -> String {
     let mut kept = Vec::new();
     let mut segments = path.split('/').skip(1).peekable();
@@ -145,7 +145,7 @@ fn merge_slashes(path: &str) -> String {
     out
 }
 
-/// Servlet containers read `/a;x/b` as `/a/b`.
+/// Removes path parameters, as servlet containers do: they read `/a;x/b` as `/a/b`.
 fn remove_parameters(path: &str) -> String {
     path.split('/').map(|segment| segment.split(';').next().unwrap_or_default()).collect::<Vec<_>>().join("/")
 }

@@ -10,10 +10,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-/// 2^32 divided by the golden ratio. Its multiples spread evenly, so a split holds even over few requests.
+/// The step between the numbers that choose splits: 2^32 divided by the golden ratio. Its multiples spread evenly, so
+/// the weights hold even over few requests.
 const STRIDE: u32 = 0x9E37_79B9;
 
-/// The version that proxies and the service speak for a protocol; `None` for `tcp`.
+/// The HTTP version that proxies and the service speak for a protocol; `None` for `tcp`.
 pub(super) fn http_version(protocol: &str) -> Option<Version> {
     match protocol {
         "http" => Some(Version::HTTP_11),
@@ -24,7 +25,7 @@ pub(super) fn http_version(protocol: &str) -> Option<Version> {
 
 /// Where a share of a route's requests goes.
 pub(super) struct Destination {
-    /// The sum of the weights up to this one.
+    /// The sum of the route's split weights, up to and including this destination.
     weight_end: u64,
     /// Positions among the chain's targets, in the order of failover.
     pub(super) targets: Vec<usize>,
@@ -47,7 +48,7 @@ pub(super) struct RouteTable {
 }
 
 impl RouteTable {
-    /// `seed` keeps proxies that start together from choosing the same splits.
+    /// Compiles a discovery chain. `seed` keeps proxies that start together from choosing the same splits.
     pub(super) fn new(chain: &Chain, seed: u32) -> Self {
         let only = [ChainRoute { next_node: chain.start_node.clone(), ..ChainRoute::default() }];
         let router = chain.nodes.get(&chain.start_node).filter(|node| !node.routes.is_empty());
@@ -190,7 +191,7 @@ fn header_value(name: &str, text: &str) -> Result<HeaderValue, RouteError> {
     HeaderValue::from_bytes(text.as_bytes()).ok().ok_or_else(|| RouteError::HeaderValue(name.to_owned()))
 }
 
-/// `None` if the route says nothing about retries.
+/// A route's retry policy. `None` if the route says nothing about retries.
 fn retries(route: &RouteDestination) -> Option<RetryPolicy> {
     let RouteDestination { num_retries, retry_on, retry_on_status_codes, retry_on_connect_failure, .. } = route;
     if *num_retries == 0 && retry_on.is_empty() && retry_on_status_codes.is_empty() && !retry_on_connect_failure {

@@ -28,8 +28,8 @@ pub(super) fn follow<'a>(agent: &'a impl Agent, proxy: &'a MeshProxy) -> Snapsho
     }
 }
 
-/// The agent merges central defaults only into registrations. Without one, the service's own chain gives those that decide
-/// about access: the protocol, and extensions.
+/// The snapshots of a proxy that is not registered, and so gets no central defaults from the agent. The defaults that
+/// affect access (protocol and extensions) are taken from the service's own discovery chain instead.
 fn unregistered<'a>(agent: &'a impl Agent, given: &'a Registration) -> Snapshots<'a> {
     let resource = Resource::Chain {
         service: given.identity().to_owned(),

@@ -33,7 +33,7 @@ pub(super) struct Target {
 
 pub(super) struct Targets<'a> {
     context: &'a MeshContext<'a>,
-    /// Set if they belong to a name at `-http-proxy`.
+    /// The name at `-http-proxy` that these targets belong to, if any.
     name: Option<Name>,
     /// The targets of the last snapshot that the current one has not used yet.
     previous: HashMap<Target, Arc<Upstream>>,
@@ -45,7 +45,7 @@ impl<'a> Targets<'a> {
         Self { context, name, previous: HashMap::new(), current: Vec::new() }
     }
 
-    /// The target's balancer, with these instances.
+    /// Returns the target's balancer, reused from the last snapshot if possible, after setting its instances.
     pub(super) fn update(&mut self, target: Target, listing: Listing) -> Arc<Upstream> {
         let upstream = self.previous.remove(&target).unwrap_or_else(|| Arc::new(self.create(&target)));
         upstream.update(listing);
@@ -53,7 +53,7 @@ impl<'a> Targets<'a> {
         upstream
     }
 
-    /// Ends a snapshot, and returns its targets. The others are dropped.
+    /// Finishes applying a snapshot: returns the balancers that it uses, and drops the others.
     pub(super) fn finish(&mut self) -> Vec<Arc<Upstream>> {
         let upstreams = self.current.iter().map(|(_, upstream)| Arc::clone(upstream)).collect();
         self.previous = self.current.drain(..).collect();
@@ -89,7 +89,7 @@ pub(super) fn listing(
         direct: direct.iter().map(address).collect(),
         ..Listing::default()
     };
-    // An address in both lists is a proxy's.
+    // An address in both lists is treated as a proxy, and called with TLS.
     for proxy in proxies {
         listing.direct.remove(&address(proxy));
     }
@@ -116,13 +116,13 @@ pub(super) fn listing(
     listing
 }
 
-/// The service behind the listener at this address.
+/// The target for the local service behind the listener at `listen`.
 pub(super) fn local_target(listen: SocketAddr, protocol: Protocol, connect_timeout: Option<Duration>) -> Target {
     let spec = UpstreamSpec::new(LOCAL_NAME.to_owned(), listen, protocol);
     Target { spec, tls: None, connect_timeout, active_max: u64::MAX, keep_alive: KeepAlive::Server }
 }
 
-/// The service behind the proxy, if it has a port.
+/// A listing with the local service as its only instance, or with none if `port` is 0.
 pub(super) fn local_listing(registration: &Registration, port: u16) -> Listing {
     let host = Some(registration.proxy.local_service_address.trim_matches(['[', ']'])).filter(|host| !host.is_empty());
     if port == 0 {

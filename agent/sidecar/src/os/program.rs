@@ -25,7 +25,7 @@ pub(crate) struct Program {
 }
 
 impl Program {
-    /// `None` for an empty command. `open_files` are the limits to restore for the program.
+    /// Finds the program's executable; `None` without a command. `open_files` are the limits to restore for it.
     pub(crate) fn find(settings: &Settings, open_files: Option<OpenFiles>) -> Result<Option<Self>, Error> {
         let Some((name, arguments)) = settings.command.split_first() else { return Ok(None) };
         let path = if executable::is_path(name) {
@@ -49,7 +49,7 @@ impl Program {
         }))
     }
 
-    /// `grace` applies if the sidecar is killed.
+    /// Starts the program. `grace` is the time that a watchdog gives it to exit if the sidecar is killed.
     pub(crate) fn start(&self, grace: Duration, variables: &Variables) -> Result<Child, Error> {
         let failed = |source| Error::Program { program: self.name.clone(), source };
         let command = exec::supervised(self.open_files, &self.name, &self.arguments).map_err(failed)?;
@@ -86,7 +86,7 @@ impl Child {
 
     /// As [`Self::signal`], for the signal that ends the program.
     pub(crate) fn stop(&mut self, signal: Signal) {
-        // They may be suspended. This also records them, while their parents still run.
+        // Resume suspended processes. This also records the descendants, while their parents still run.
         self.0.signal_all(Signal::SIGCONT);
         self.signal(signal);
     }

@@ -31,13 +31,13 @@ pub(crate) fn set_acknowledgement_timeout(_socket: &SockRef<'_>, _timeout: Durat
 /// What has become of the data that a socket has accepted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SendState {
-    /// In bytes.
+    /// The bytes that the peer has not acknowledged.
     pub(crate) unacknowledged: u32,
     /// Retransmissions or probes in a row to which the peer has not responded.
     pub(crate) retransmissions: u8,
 }
 
-/// Asks Linux through `sock_diag(7)`.
+/// Reads a socket's send queue and retransmission count from Linux, through `sock_diag(7)`.
 #[cfg(target_os = "linux")]
 pub(crate) fn send_state(socket: &tokio::net::TcpStream) -> io::Result<SendState> {
     use nix::libc::{AF_INET, AF_INET6, AF_NETLINK, IPPROTO_TCP, NETLINK_SOCK_DIAG, NLM_F_REQUEST};

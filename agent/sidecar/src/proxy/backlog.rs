@@ -11,18 +11,18 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::task::{Context, Poll};
 
-/// Below 16 KiB, since hyper doubles its buffer after a read that fills it.
+/// The chunk size, in bytes, with many transfers. Below 16 KiB, since hyper doubles a buffer that a read fills.
 const SMALL_CHUNK: usize = 15 << 10;
-/// Needs far fewer calls of the system.
+/// The chunk size, in bytes, with few transfers. It needs far fewer system calls.
 const LARGE_CHUNK: usize = 400 << 10;
-/// Up to so many bodies at a time are streamed in large chunks.
+/// Maximum number of concurrent transfers at which large chunks are used.
 const LARGE_TRANSFERS_MAX: usize = 4;
-/// The least that a chunk counts for, since it keeps a whole buffer from being freed.
+/// The minimum number of bytes charged for a chunk, since even a small one keeps a whole buffer allocated.
 const WEIGHT_MIN: usize = 1024;
-/// Smaller chunks are messages. They are written at once, and so do not count as undelivered.
+/// The size, in bytes, from which a chunk counts as undelivered until it is written. Smaller ones are written at once.
 const BULK_MIN: usize = 4096;
 
-/// The number of backlogs in this process that have had a [`SMALL_CHUNK`] in total, in pieces of any size.
+/// The number of bulk transfers in progress: streamed bodies that have passed at least [`SMALL_CHUNK`] bytes.
 static TRANSFERS: AtomicUsize = AtomicUsize::new(0);
 
 /// How many bytes one read may return, and one writer may hold, at present.
@@ -34,7 +34,7 @@ pub(super) fn chunk_max() -> usize {
 #[derive(Default)]
 pub(super) struct Backlog {
     bytes: AtomicUsize,
-    /// Includes what was written, up to the first [`SMALL_CHUNK`].
+    /// All bytes so far, including those already written. Counting stops at [`SMALL_CHUNK`].
     total: AtomicUsize,
     waker: AtomicWaker,
 }

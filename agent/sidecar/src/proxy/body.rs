@@ -16,7 +16,7 @@ use std::time::Duration;
 /// Bodies of a known length up to this size are read before they are passed on. Such a request can be repeated, and such
 /// a response can be replaced if the instance dies after its header.
 pub(super) const BUFFER_MAX: u64 = 64 << 10;
-/// A body that takes longer is streamed.
+/// How long the proxy waits for a short body to arrive in full, before it streams the body instead.
 const BUFFER_TIMEOUT: Duration = Duration::from_millis(100);
 
 #[derive(Debug, thiserror::Error)]
@@ -34,7 +34,7 @@ pub(super) type NextFrame = Poll<Option<Result<Frame<Bytes>, BodyError>>>;
 fn poll_incoming(incoming: &mut Incoming, context: &mut Context<'_>) -> NextFrame {
     Pin::new(incoming).poll_frame(context).map_err(|error| {
         match error.source().and_then(|cause| cause.downcast_ref::<h2::Error>()?.reason()) {
-            // hyper would pass this reason of a reset or a GOAWAY on, and some recipients take it for the end of the body.
+            // Replace `NO_ERROR`: hyper would forward it, and some recipients take it for the end of the body.
             Some(h2::Reason::NO_ERROR) => BodyError::Reset,
             _ => error.into(),
         }
@@ -56,18 +56,19 @@ pub(super) fn poll_within(rest: &mut Incoming, idle: &mut Option<IdleTimer>, con
     Poll::Ready(frame)
 }
 
-/// The part that was read already, followed by the rest.
+/// A body in transit: the part that is buffered, followed by the part that is streamed.
 #[derive(Default)]
 pub(super) struct Body {
     data: Bytes,
     trailers: Option<Box<HeaderMap>>,
     rest: Option<Incoming>,
     reader: Option<Box<dyn Reader>>,
-    /// Set once a streamed body is being sent.
+    /// The bytes that hyper has taken but not written yet. Set once a streamed body is being sent.
     backlog: Option<Arc<Backlog>>,
-    /// While set, it is read even without capacity, so that its reader does not blame the sender for the recipient's delay.
+    /// Whether the last poll found no data. The body is then polled even with a full backlog, so that `reader` does not
+    /// count a slow recipient as a stalled sender.
     awaits_sender: bool,
-    /// Set except while it waits for its sender.
+    /// Delays the sidecar's exit while there is data to pass on, but not while the body waits for its sender.
     pub(super) undelivered: Option<Undelivered>,
 }
 
@@ -95,7 +96,7 @@ impl Body {
         Ok(body)
     }
 
-    /// Also tries to read a body of unknown length, as that of gRPC, so that it can be repeated.
+    /// As `receive`, but also tries to buffer a body of unknown length, as in gRPC, so that it can be retried.
     pub(super) async fn receive_eagerly(incoming: Incoming) -> Result<Self, BodyError> {
         if incoming.size_hint().exact().is_some() {
             return Self::receive(incoming).await;
@@ -138,7 +139,7 @@ impl Body {
         self.trailers.as_deref()
     }
 
-    /// Whether all of it was received.
+    /// Whether the whole body is buffered.
     pub(super) const fn is_complete(&self) -> bool {
         self.rest.is_none()
     }

@@ -42,11 +42,11 @@ const HTTP2_START: &[u8] = b"PRI ";
 const CANCELLED_MAX: usize = 10_000;
 /// How long the rest of a refused upload is read, since a close would reset the connection before the response is read.
 const LINGER_TIME: Duration = Duration::from_secs(5);
-/// In HTTP/2, a cancellation makes the instance discard what it has not read yet.
+/// The delay before a request whose client has gone is cancelled. In HTTP/2, cancelling discards unread data.
 const CANCEL_DELAY: Duration = Duration::from_secs(1);
 const READ_SIZE: usize = 8 << 10;
 
-/// `buffers` has a permit for each connection that may stay with hyper.
+/// Serves a client's HTTP connection. `buffers` has a permit for each idle connection that may keep hyper's buffers.
 pub(crate) fn serve(
     stream: Stream,
     router: Arc<dyn Router>,
@@ -58,7 +58,7 @@ pub(crate) fn serve(
     serve_socket(client, routing, buffers, owner, move || router.record_not_http())
 }
 
-/// Calls `on_not_http` if the client has begun with another protocol. One that sends nothing may be a port probe.
+/// Serves HTTP on a socket. Calls `on_not_http` if the client sends another protocol, but not if it sends nothing.
 pub(super) async fn serve_socket(
     mut client: Socket,
     routing: Routing,
@@ -80,7 +80,7 @@ pub(super) async fn serve_socket(
         return Box::pin(serve_http2(client, routing, &owner)).await;
     }
 
-    // hyper accepts more than `protocol` does, such as a method in lower case, so both must refuse the bytes.
+    // Report another protocol only if hyper finds no request either: it accepts more, such as a lower-case method.
     let doubtful = is_other_protocol(&client.unread).then(|| Arc::clone(&client.activity));
     while let Some(idle) = Box::pin(serve_http1(client, &routing, &buffers, &owner)).await {
         client = idle;
@@ -102,7 +102,7 @@ pub(super) async fn serve_socket(
     }
 }
 
-/// Empty lines may precede a request (RFC 9112, section 2.2).
+/// Whether a client's first bytes are not HTTP. Empty lines may precede a request (RFC 9112, section 2.2).
 fn is_other_protocol(start: &[u8]) -> bool {
     protocol(start.trim_ascii_start()) == Some(Protocol::Tcp)
 }
@@ -117,7 +117,7 @@ async fn serve_http2(mut client: Socket, routing: Routing, owner: &Owner) {
             let (response, _) = forward(&routing, request, address, &owner).await;
             match response.extensions().get() {
                 Some(StreamReset(reason)) => Err(h2::Error::from(*reason)),
-                // In HTTP/2, hyper would send the text of the proxy's own errors.
+                // Drop the body for HEAD: in HTTP/2, hyper would send the text of the proxy's own errors.
                 None if is_head && response.body().is_complete() => Ok(response.map(|_| Body::default())),
                 None => Ok(response),
             }
@@ -142,13 +142,14 @@ async fn serve_http2(mut client: Socket, routing: Routing, owner: &Owner) {
     let _ = served.await;
     drop(connection);
 
-    // The client acknowledges the last responses, and a closed socket would answer that with a reset.
+    // Keep reading: the client acknowledges the last responses, and a closed socket would reply with a reset.
     if is_closing {
         client.discard_input().await;
     }
 }
 
-/// Returns the connection once it is idle without a permit, or `None` if it has ended or become a tunnel.
+/// Serves HTTP/1 requests. Returns the socket once it is idle and has no permit from `buffers`, or `None` if the
+/// connection has ended or become a tunnel.
 async fn serve_http1(mut client: Socket, routing: &Routing, buffers: &Semaphore, owner: &Owner) -> Option<Socket> {
     let permit = buffers.try_acquire().ok();
     let activity = Arc::clone(&client.activity);
@@ -252,8 +253,8 @@ fn respond(
     })
 }
 
-/// A request that writes. A client may send it and close without waiting, and hyper drops it then. It must still reach its
-/// instance, as it would over a direct connection.
+/// The response future of an unsafe request, such as POST. If the client closes early and hyper drops the future, it
+/// moves to `abandoned`, so that the request still reaches its instance, as over a direct connection.
 struct LastingRequest<'a, 'r> {
     response: Option<BoxFuture<'r, Http1Response>>,
     abandoned: &'a Mutex<Option<BoxFuture<'r, Http1Response>>>,
@@ -284,13 +285,13 @@ struct Activity {
     /// Requests whose response hyper has not encoded completely.
     pending: AtomicUsize,
     has_had_request: AtomicBool,
-    /// There was a request, and the bytes after it belong to the next one.
+    /// Whether the last request was read completely, so that further bytes begin the next one.
     is_reusable: AtomicBool,
-    /// hyper has output that the socket has not accepted.
+    /// Whether hyper has output that the socket has not accepted.
     is_blocked: AtomicBool,
-    /// Only the end of the connection ends the response.
+    /// Whether the response is delimited by the end of the connection.
     needs_shutdown: AtomicBool,
-    /// Another task takes the connection over.
+    /// Whether the connection becomes a tunnel, which another task takes over.
     is_tunnel: AtomicBool,
     trailers: Mutex<Trailers>,
 }
@@ -317,7 +318,7 @@ impl Drop for PendingResponse {
     }
 }
 
-/// hyper drops a body when it has encoded its end.
+/// A response body that keeps its request pending until hyper has encoded its end and drops it.
 struct ResponseBody {
     body: Body,
     is_chunked: bool,

@@ -17,15 +17,15 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
-/// A runtime polls its sockets before its timers. So after any delay, it knows of all that the program has written.
+/// A short sleep that lets the runtime notice all that the program has written: it polls sockets before timers.
 pub(super) const SETTLE_TIME: Duration = Duration::from_millis(10);
-/// In so many steps a connection waits for further data before it is closed.
+/// The number of intervals into which the linger time of a closing connection is divided.
 const LINGER_STEPS: u32 = 10;
 
 /// `Some` once the proxy closes, with the time for which a connection may stay open without undelivered data.
 type Closing = Option<Duration>;
 
-/// [`Connections::close`] waits until all of these are dropped.
+/// A guard that delays the proxy's exit: [`Connections::close`] waits until all guards are dropped.
 pub(super) type ExitGuard = watch::Receiver<Closing>;
 
 #[derive(Default)]
@@ -37,7 +37,7 @@ pub(crate) struct Connections {
 
 async fn closing(receiver: &mut ExitGuard) -> Duration {
     let linger = receiver.wait_for(Option::is_some).await.ok().and_then(|linger| *linger);
-    // Boxed, so that a connection does not keep the memory for it.
+    // Boxed, so that an open connection does not hold the timer's memory.
     Box::pin(sleep(SETTLE_TIME)).await;
     linger.unwrap_or_default()
 }
@@ -66,7 +66,7 @@ impl Connections {
                     accepted(&connections, socket, address);
                 }
             });
-            // The backlog comes first: its clients may have written, and exited.
+            // Accept pending connections first: their clients may have written, and exited.
             let linger = tokio::select! {
                 biased;
                 () = &mut clients => return,
@@ -88,15 +88,15 @@ impl Connections {
         self.workers.enter(socket, |socket| owner.run(|owner| serve(socket, owner)));
     }
 
-    /// Returns once all connections have ended. One ends by itself, or after `linger` without undelivered data. Until then it also
-    /// reads what its peer sends, which would otherwise make the kernel discard the rest.
+    /// Returns once all connections have ended, each by itself or after `linger` without undelivered data. Until then
+    /// they keep reading: closing a socket with unread input would make the kernel discard its unsent output.
     pub(crate) async fn close(&self, linger: Duration) {
         self.closing.send_replace(Some(linger));
         self.closing.closed().await;
     }
 }
 
-/// A handle to one connection of a client.
+/// A handle to the state of one client connection: its undelivered data, and its private upstream connections.
 #[derive(Clone)]
 pub(crate) struct Owner(Arc<State>);
 
@@ -104,7 +104,7 @@ struct State {
     closing: ExitGuard,
     is_closing: AtomicBool,
     undelivered: AtomicUsize,
-    /// Whether the connection's task waits for `delivered`. Most never do, and so notify no one.
+    /// Whether the connection's task waits for `delivered`. If not, the notification is skipped.
     is_awaited: AtomicBool,
     delivered: Notify,
     pool: PrivatePool,
@@ -150,7 +150,7 @@ impl Owner {
         });
     }
 
-    /// The connection's task is polled when this becomes true.
+    /// Whether the proxy is shutting down. The connection's task is polled when this becomes true.
     pub(super) fn is_closing(&self) -> bool {
         self.0.is_closing.load(Relaxed)
     }
@@ -169,7 +169,7 @@ impl Owner {
         }
     }
 
-    /// Data that passes without waiting does not count, or any busy stream would delay the exit.
+    /// Returns after `linger` without blocked data. Data that passes at once is ignored, so it cannot delay the exit.
     async fn quiet(&self, linger: Duration) {
         let mut steps = 0;
         while steps < LINGER_STEPS {
@@ -179,7 +179,7 @@ impl Owner {
     }
 }
 
-/// While it is set, its connection has data that would be lost if the sidecar exited. It stays on that connection's thread.
+/// A flag that, while set, marks its connection as having data that an exit would lose. Used on one thread only.
 pub(super) struct Undelivered {
     owner: Owner,
     is_set: bool,

@@ -37,7 +37,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
-/// Cancelled streams whose late frames are ignored.
+/// Maximum number of cancelled HTTP/2 streams that a connection remembers, to ignore their late frames.
 const CANCELLED_MAX: usize = 4096;
 const SETTINGS_WAIT: Duration = Duration::from_secs(1);
 const SETTINGS_POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -45,11 +45,12 @@ const IDLE_MAX: usize = 1024;
 /// Detects machines that vanish without closing their connections.
 const KEEPALIVE: TcpKeepalive =
     TcpKeepalive::new().with_time(Duration::from_secs(30)).with_interval(Duration::from_secs(5));
-/// Keepalive does not probe while data is unacknowledged. Only for HTTP/2, where a slow reader does not stall the socket.
+/// How long sent data may stay unacknowledged, which TCP keepalive does not cover. Only for HTTP/2, where a slow reader
+/// does not stall the socket.
 const ACKNOWLEDGEMENT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Streams per HTTP/2 connection, unless the instance allows fewer.
 const STREAMS_MAX: usize = 80;
-// h2's limit on unread frames has room for all streams, even if each frame is an empty message of gRPC, with 5 bytes.
+// h2's limit on unread frames must suffice for all streams, even if each frame is an empty gRPC message (5 bytes).
 const _: () = assert!(STREAMS_MAX * (STREAM_WINDOW as usize / 5) * (256 - 5) < CONNECTION_WINDOW as usize / 2);
 
 /// What the endpoints of an upstream have in common.
@@ -71,7 +72,7 @@ impl Connector {
         Self { tls: None, options: UpstreamOptions { keep_alive: KeepAlive::Server, ..self.options }, ..self.clone() }
     }
 
-    /// Whether each can use the other's connections to an address. Another host gets a new connector for each request.
+    /// Whether two connectors can share connections. A host outside the catalog gets a new connector per request.
     pub(super) fn is_equivalent(&self, other: &Self) -> bool {
         std::ptr::eq(self, other) || (self.options.is_passthrough && self.options == other.options)
     }
@@ -91,7 +92,7 @@ pub(crate) struct Endpoint {
 #[derive(Clone, Copy)]
 struct Removal {
     since: Instant,
-    /// A drain also counts after the deregistration that follows it.
+    /// Whether the instance was drained. This stays set after the deregistration that follows.
     is_drain: bool,
 }
 
@@ -130,7 +131,7 @@ impl ConnectError {
         exhaustion::of(&self.source).is_some()
     }
 
-    /// Ends the attempt that has met this error.
+    /// Ends the failed attempt. The error counts against the instance unless the proxy lacks a resource.
     pub(super) fn report(&self, lease: &mut Lease) {
         if self.is_shortage() { lease.discard() } else { lease.failed(Fault::Connect) }
     }
@@ -154,23 +155,23 @@ pub(super) enum Sender {
 }
 
 pub(super) fn configure(socket: &SockRef<'_>) -> io::Result<()> {
-    // With megabytes waiting in the socket, a slow reader would look idle.
+    // Limit unsent data: with megabytes waiting in the socket, a slow reader would look idle.
     limit_unsent(socket, 128 << 10);
     socket.set_tcp_nodelay(true)?;
     socket.set_tcp_keepalive(&KEEPALIVE)
 }
 
-/// A connection to such an address would come back to the proxy, again and again.
+/// Whether `address` leads to one of the proxy's own listeners, so that connecting would cause a loop.
 pub(crate) fn is_own_listener(address: SocketAddr, listeners: &[SocketAddr]) -> bool {
     let ip = address.ip().to_canonical();
-    // Only a local address can be bound.
+    // A wildcard listener covers every local address, and only a local address can be bound.
     listeners.iter().filter(|listen| listen.port() == address.port()).any(|listen| {
         ip == listen.ip().to_canonical() || (listen.ip().is_unspecified() && UdpSocket::bind((ip, 0)).is_ok())
     })
 }
 
 impl Sender {
-    /// Keeps an HTTP/1 connection from other clients.
+    /// Reserves an HTTP/1 connection for one client connection, so that it never enters the shared pool.
     pub(super) fn into_private(self, owner: &Owner, has_login: bool) -> Self {
         match self {
             Self::Http1(sender) => Self::Private(PrivateConnection { sender, has_login }, owner.clone()),
@@ -211,8 +212,8 @@ impl Endpoint {
         self.connector.tls.is_some()
     }
 
-    /// Whether it has been drained or replaced for `-removal-timeout`. An instance that has returned has a new endpoint, and in the
-    /// mesh also its upstream may be new.
+    /// Whether the instance has been drained or replaced for longer than `-removal-timeout`. It is searched by address,
+    /// since one that has returned has a new `Endpoint`, and in the mesh perhaps a new `Upstream`.
     pub(super) fn is_overdue(&self, upstreams: &[Arc<Upstream>], now: Instant) -> bool {
         let Connector { spec, name, options, .. } = &*self.connector;
         let related = || upstreams.iter().filter(|upstream| upstream.name() == name.as_ref());
@@ -225,7 +226,7 @@ impl Endpoint {
 
         let is_drain =
             earlier.is_some_and(|earlier| earlier.is_drain) || own().any(|upstream| upstream.drains(&self.address));
-        // A failover target has the same local port. With HTTP, so do the routes to other services.
+        // Failover targets share the local port. With HTTP, so do routes to other services, which do not count.
         let has_successor = related().any(|other| {
             other.spec.listen == spec.listen
                 && (spec.protocol == Protocol::Tcp || other.spec.service == spec.service)
@@ -303,7 +304,7 @@ impl Endpoint {
         }
     }
 
-    /// One HTTP/2 connection stays open.
+    /// Closes the connections that have been idle for too long. One HTTP/2 connection stays open.
     pub(crate) fn close_idle(&self) {
         let now = clock::now();
         let mut pool = self.pool();
@@ -337,12 +338,12 @@ impl Endpoint {
         let Connector { listeners, options, tls, connections, .. } = &*self.connector;
         let Address { host, port } = &self.address;
         let addresses = dial::addresses(host, *port).await?;
-        // Before connecting, since the status would show a visitor which ports are open.
+        // Check before connecting, or the status would show a gateway's external client which ports are open.
         if options.is_for_visitor {
             addresses.iter().try_for_each(|address| gateway::check_address(address.ip())).map_err(io::Error::other)?;
         }
 
-        // A reset could discard the alert of a failed handshake.
+        // With TLS, do not reset on close: that could discard the alert of a failed handshake.
         let stream = if tls.is_some() { dial::any(&addresses).await } else { dial::any_with_reset(&addresses).await }?;
         configure(&SockRef::from(&stream))?;
         if listeners.iter().any(|listen| listen.port() == *port) && is_own_listener(stream.peer_addr()?, listeners) {
@@ -365,12 +366,12 @@ impl Endpoint {
         let stream = TokioIo::new(RequestFirst::new(stream));
         let mut builder = http1::Builder::new();
         builder.max_headers(HEADERS_MAX);
-        // A proxy normalizes both (RFC 9112, sections 5.1 and 5.2).
+        // Accept both obsolete forms, which a proxy must normalize (RFC 9112, sections 5.1 and 5.2).
         builder.allow_spaces_after_header_name_in_responses(true).allow_obsolete_multiline_headers_in_responses(true);
         if self.connector.options.is_passthrough {
             // Some servers accept only the spelling that most clients use.
             builder.title_case_headers(true).preserve_header_case(true);
-            // On a shared connection, a misread response could reach another client.
+            // Safe only on a private connection: on a shared one, a misread response could reach another client.
             builder.ignore_invalid_headers_in_responses(true);
         }
         let (sender, connection) = builder.handshake(stream).await.map_err(io::Error::other)?;
@@ -389,7 +390,8 @@ impl Endpoint {
         }
 
         let mut stream = self.connect(connect_timeout).await.map_err(|error| {
-            // As text, a shortage would count against the instance.
+            // Share the error with waiting requests, unless a local resource ran out: as a string, that would count
+            // against the instance.
             *failure = (!error.is_shortage()).then(|| (clock::now(), cause(&error.source)));
             error.source
         })?;
@@ -410,13 +412,13 @@ impl Endpoint {
             .handshake(TokioIo::new(stream));
         let (sender, connection) = handshake.await.map_err(io::Error::other)?;
 
-        // Only the connection knows the limit, and hyper reports no change of it.
+        // Share the connection to read its stream limit, since hyper reports no change of that.
         let connection = Arc::new(Mutex::new(connection));
         let shared = Arc::downgrade(&connection);
         let limit = move || shared.upgrade().map_or(0, |connection| lock(&connection).current_max_send_streams());
         tokio::spawn(std::future::poll_fn(move |context| Pin::new(&mut *lock(&connection)).poll(context)));
 
-        // Requests to an instance that is busy wait in the connection.
+        // Wait briefly for the instance's SETTINGS. If it is too busy to send them, requests queue in the connection.
         let deadline = clock::now() + SETTINGS_WAIT;
         while limit() == 0 && clock::now() < deadline {
             if sender.is_closed() {

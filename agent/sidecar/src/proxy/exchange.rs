@@ -23,16 +23,16 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
-/// How long a body waits for an instance that may not know `Expect`, as in curl.
+/// How long an upload waits for `100 Continue` from an instance that may not support `Expect`, as in curl.
 const CONTINUE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The same for a body that costs less to send than to wait for.
+/// As `CONTINUE_TIMEOUT`, for a short body, which costs less to send than to wait for.
 const SHORT_CONTINUE_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// Marks the response of a public listener that cannot reach its program. The caller's proxy removes it.
 pub(super) const PROGRAM_UNREACHABLE: HeaderName = HeaderName::from_static("x-lictor-program-unreachable");
 
 const GRPC_UNKNOWN: (&str, u16) = ("UNKNOWN", 500);
-/// By code, each with the HTTP status that `google/rpc/code.proto` gives it.
+/// The names of the gRPC statuses, indexed by code, each with its HTTP status from `google/rpc/code.proto`.
 const GRPC_STATUSES: [(&str, u16); 17] = [
     ("OK", 200),
     ("CANCELLED", 499),
@@ -63,14 +63,14 @@ pub(crate) enum UploadWait {
 }
 
 pub(super) struct Upload {
-    /// The first read makes hyper send the client its `100 Continue`, so it waits for the instance's.
+    /// Waits for the instance's `100 Continue`. The first read of the body makes hyper send one to the client.
     permission: Option<BoxFuture<'static, ()>>,
     idle: Option<IdleTimer>,
     progress: watch::Sender<UploadWait>,
 }
 
 impl Upload {
-    /// For a streamed body, returns its progress.
+    /// Starts to track a streamed request body, and returns its progress. `None` for a buffered body.
     pub(super) fn begin(request: &mut Request<Body>, idle: Option<&IdleTimer>) -> Option<watch::Receiver<UploadWait>> {
         if request.body().is_complete() {
             return None;
@@ -111,7 +111,7 @@ impl Reader for Upload {
             ready!(permission.poll_unpin(context));
             self.permission = None;
         }
-        // The response's side ends an idle exchange, as it can tell the client why.
+        // No idle timeout here: the response applies it, since it can tell the client the reason.
         let frame = ready!(poll_within(rest, &mut None, context));
         self.progress.send_replace(match &frame {
             Some(Err(_)) => UploadWait::Client,
@@ -131,7 +131,7 @@ pub(super) struct Exchange {
     sender: Option<Sender>,
     idle: Option<IdleTimer>,
     is_grpc: bool,
-    /// Whether it is a stream of messages or events, between which any time may pass.
+    /// Whether the response is a stream of messages or events, between which any time may pass.
     may_pause: bool,
     /// Since when the proxy has been waiting for more of the body.
     overdue_since: Option<Instant>,
@@ -139,7 +139,7 @@ pub(super) struct Exchange {
 
 const fn error_outcome((status, fault): (u16, Fault)) -> Outcome {
     match status {
-        // One loop passes an instance often enough to have it ejected.
+        // 508 (Loop Detected) is no failure: one loop passes an instance often enough to have it ejected.
         400..=499 | 501 | 508 => Outcome::Error,
         _ => Outcome::Failure(fault),
     }

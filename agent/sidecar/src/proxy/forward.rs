@@ -57,7 +57,7 @@ impl ForwardError {
         }
     }
 
-    /// `None` if the request itself is at fault.
+    /// The failure to record in the traffic report. `None` if the request itself is at fault.
     fn failure(&self) -> Option<Failure> {
         Some(match self {
             Self::NoInstance(error) => error.failure(),
@@ -96,13 +96,13 @@ impl ForwardError {
     }
 }
 
-/// hyper's own texts are general, such as "connection error".
+/// The message of the innermost cause. hyper's own messages are generic, such as "connection error".
 fn root_cause(error: &BodyError) -> String {
     let causes = std::iter::successors(Some(error as &dyn std::error::Error), |error| error.source());
     causes.last().map(ToString::to_string).unwrap_or_default()
 }
 
-/// Marks a response in whose place an HTTP/2 client gets a reset. The reason says whether it may repeat its request.
+/// Marks a response that an HTTP/2 client gets as a stream reset instead. The reason says whether it may retry.
 #[derive(Clone, Copy)]
 pub(super) struct StreamReset(pub(super) h2::Reason);
 
@@ -115,7 +115,7 @@ struct CompleteUpload;
 struct TimeLimit {
     /// Zero for no limit.
     length: Duration,
-    /// A route's limit covers all attempts, from this time. The upstream's applies to each.
+    /// When a route's limit began, which covers all attempts. `None` for the upstream's limit, which is per attempt.
     since: Option<Instant>,
 }
 
@@ -146,11 +146,11 @@ struct Attempt {
     result: Result<Response<Body>, ForwardError>,
     /// The request, if it has not left the proxy.
     unsent: Option<Box<Request<Body>>>,
-    /// The connection had served other requests. The instance may have closed it for being idle.
+    /// Whether the connection came from the pool, so that the instance may have closed it for being idle.
     reused: bool,
 }
 
-/// Also returns whether the request was received completely before the response began.
+/// Routes and forwards a request. Returns the response, and whether the request had fully arrived before that began.
 pub(super) async fn forward(
     routing: &Routing,
     request: Request<Incoming>,
@@ -199,7 +199,7 @@ pub(super) async fn forward(
     }
 
     let body = match forwarding.retries {
-        // The instance decides whether the upload begins. Otherwise hyper sends the client its `100 Continue`.
+        // Forward `Expect`, so that the instance and not hyper decides whether the upload begins.
         _ if expectation.is_some() && head.version == Version::HTTP_11 => {
             head.headers.extend(expectation.map(|value| (header::EXPECT, value)));
             Ok(Body::streamed(body))
@@ -229,7 +229,7 @@ pub(super) async fn forward(
 
     let mut error = result.as_ref().ok().and_then(exchange::response_error);
     if let (Ok(response), Some((_, Fault::Program))) = (&mut result, error) {
-        // A program that passes the response on would otherwise seem unreachable itself.
+        // Remove the marker, or a program that relays this response would seem unreachable itself.
         response.headers_mut().remove(PROGRAM_UNREACHABLE);
     }
     let mut response = result.unwrap_or_else(|failure| {
@@ -250,7 +250,7 @@ pub(super) async fn forward(
     (response, was_received)
 }
 
-/// Leaves in `upstream` the target that was tried last.
+/// Sends a request, with retries and failover. Leaves in `upstream` the target that was tried last.
 async fn balance(
     upstream: &mut Arc<Upstream>,
     fallbacks: &mut Fallbacks,
@@ -298,8 +298,8 @@ async fn balance(
         };
         attempts += 1;
 
-        // The end of an old connection does not mean that its instance is gone. It is avoided if it may be dying, unless
-        // there is no other.
+        // A failure on a reused connection does not prove that the instance is gone. It may be tried again if the
+        // request was not sent, or if there is no other instance.
         let may_reconnect =
             reused && result.is_err() && (delivery == Delivery::NotSent || upstream.size() <= tried.len() + 1);
         if !may_reconnect {
@@ -327,7 +327,7 @@ async fn balance(
     }
 }
 
-/// `None` if the body is streamed.
+/// A copy of a request, for a retry. `None` if the body is streamed.
 fn copy_of(request: &Request<Body>) -> Option<Box<Request<Body>>> {
     let mut copy = Request::new(request.body().try_clone()?);
     *copy.method_mut() = request.method().clone();
@@ -344,7 +344,7 @@ async fn attempt(
     limit: TimeLimit,
     owner: &Owner,
 ) -> Attempt {
-    // Queries may hold secrets.
+    // Log only the path, since the query may hold secrets.
     if let Some(access) = &mut lease.access {
         access.request = Some(format!("{} {}", request.method(), request.uri().path()));
     }

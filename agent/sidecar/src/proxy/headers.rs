@@ -13,7 +13,7 @@ use std::net::IpAddr;
 
 pub(super) const GRPC_UNAVAILABLE: &str = "14";
 const GRPC_ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
-/// What clients send in a target, and hyper refuses.
+/// The characters that clients send unescaped in a request target, and that hyper refuses.
 const TARGET_ESCAPED: &AsciiSet = &AsciiSet::EMPTY.add(b'"').add(b'<').add(b'>').add(b'`');
 
 pub(super) fn is_grpc(version: Version, headers: &HeaderMap) -> bool {
@@ -76,7 +76,8 @@ pub(super) fn add_forwarded_for(headers: &mut HeaderMap, client: IpAddr) {
     }
 }
 
-/// Returns the client's side of the tunnel, if the request asks for another protocol. `host` is for requests without one.
+/// Removes a request's hop-by-hop headers. Returns the client's side of the tunnel, if the request asks for an upgrade.
+/// `host` is for HTTP/1.0 requests without one.
 pub(super) fn prepare_request(head: &mut request::Parts, host: &str) -> Option<OnUpgrade> {
     let upgrade = head.extensions.remove::<OnUpgrade>();
     let headers = &mut head.headers;
@@ -93,7 +94,7 @@ pub(super) fn prepare_request(head: &mut request::Parts, host: &str) -> Option<O
         headers.remove(CONTENT_LENGTH);
     }
 
-    // After an upgrade to HTTP/2, all requests of the connection would go to one instance.
+    // Ignore `h2c`: after that upgrade, all requests of the connection would go to one instance.
     let upgrades =
         upgrade.is_some() && has_token(headers, CONNECTION, "upgrade") && !has_token(headers, UPGRADE, "h2c");
     let accepts_trailers = has_token(headers, TE, "trailers");
@@ -104,7 +105,7 @@ pub(super) fn prepare_request(head: &mut request::Parts, host: &str) -> Option<O
     if upgrades { upgrade } else { None }
 }
 
-/// Converts a prepared request. `host` is for requests without a valid one.
+/// Converts a request to another HTTP version, after `prepare_request`. `host` is for requests without a valid one.
 pub(super) fn convert_request(head: &mut request::Parts, version: Version, host: &str) {
     if std::mem::replace(&mut head.version, version) == version {
         return;
@@ -119,7 +120,7 @@ pub(super) fn convert_request(head: &mut request::Parts, version: Version, host:
         uri.scheme = uri.authority.as_ref().map(|_| Scheme::HTTP);
         headers.remove(TRANSFER_ENCODING);
         strip(headers, false);
-        // gRPC servers require it, and HTTP/2 always delivers them.
+        // gRPC servers require this header, and HTTP/2 always delivers trailers.
         headers.insert(TE, HeaderValue::from_static("trailers"));
     } else {
         let authority = uri.authority.take();
@@ -129,7 +130,7 @@ pub(super) fn convert_request(head: &mut request::Parts, version: Version, host:
         }
         uri.scheme = None;
 
-        // Only HTTP/2 allows several (RFC 9113, section 8.2.3).
+        // Join `Cookie` headers, since only HTTP/2 allows several (RFC 9113, section 8.2.3).
         let cookies: Vec<&[u8]> = headers.get_all(COOKIE).iter().map(HeaderValue::as_bytes).collect();
         if cookies.len() > 1
             && let Ok(joined) = HeaderValue::from_bytes(&cookies.join(&b"; "[..]))
@@ -153,9 +154,9 @@ pub(super) fn prepare_response(head: &mut response::Parts) {
     }
 }
 
-/// `Transfer-Encoding` stays: hyper encodes the body according to it.
+/// Removes the hop-by-hop headers, except `Transfer-Encoding`, by which hyper encodes the body.
 fn strip(headers: &mut HeaderMap, is_upgrade: bool) {
-    // The usual value names no other header, so the others need not be compared with it.
+    // Fast path: `Connection: keep-alive` names no further header to remove.
     if headers.get_all(CONNECTION).iter().eq(["keep-alive"]) {
         headers.remove(CONNECTION);
     }

@@ -11,13 +11,13 @@ use tokio::time::{Sleep, sleep};
 
 pub(super) struct IdleTimer {
     limit: Duration,
-    /// Shared with its clones.
+    /// When data last passed, in nanoseconds of the monotonic clock. Clones of the timer share it.
     last_data: Arc<AtomicU64>,
     sleep: Pin<Box<Sleep>>,
 }
 
 impl IdleTimer {
-    /// `None` without a limit.
+    /// Starts a timer. `None` if `limit` is zero, which means no limit.
     pub(super) fn new(limit: Duration) -> Option<Self> {
         (!limit.is_zero()).then(|| Self {
             limit,

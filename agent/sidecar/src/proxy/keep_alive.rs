@@ -10,12 +10,12 @@ pub(crate) enum KeepAlive {
     Server,
     /// A proxy of the mesh that speaks HTTP. It keeps connections much longer, and a new one costs a handshake.
     MeshProxy,
-    /// Some of these, such as tinyproxy, close after each response without announcing it.
+    /// An HTTP proxy from the environment. Some, such as tinyproxy, close after each response without notice.
     InheritedProxy,
 }
 
 impl KeepAlive {
-    /// After this time, a pool closes a connection.
+    /// How long a connection may stay idle in a pool before it is closed.
     pub(super) const fn idle_timeout(self) -> Duration {
         match self {
             Self::Server | Self::InheritedProxy => Duration::from_secs(3),

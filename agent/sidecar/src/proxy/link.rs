@@ -16,10 +16,10 @@ use std::sync::{Arc, Mutex, Weak};
 use std::task::Context;
 use tokio::net::TcpStream;
 
-/// After so many sweeps of silence, the kernel is asked.
+/// Sweeps (one per second) without a sign of the peer, after which the kernel is asked for the socket's state.
 const SILENT_SWEEPS: u8 = 5;
-/// A peer is gone after both: the kernel's settings can make these retransmissions take 1 s instead of 25 s, and time alone
-/// would cut a connection whose next retransmission is not yet due.
+/// A peer is gone after this many silent sweeps and `RETRANSMISSIONS_MIN` retransmissions. Neither suffices: kernel
+/// settings can make those take 1 s instead of 25 s, and time alone ignores a retransmission that is not yet due.
 const SILENT_SWEEPS_MAX: u8 = 32;
 const RETRANSMISSIONS_MIN: u8 = 7;
 
@@ -27,12 +27,12 @@ const RETRANSMISSIONS_MIN: u8 = 7;
 #[derive(Default)]
 pub(super) struct Links(Mutex<Vec<Weak<Link>>>);
 
-/// What a stream shares with the sweep.
+/// The liveness state of one connection, shared by its `Stream` and the periodic sweep.
 pub(super) struct Link {
     pub(super) connections: Arc<Connections>,
-    /// Counts from 1 since the peer was last heard. 0 if all writes are known to be acknowledged.
+    /// The sweeps since the peer was last heard, counted from 1. 0 if all writes are known to be acknowledged.
     silent_sweeps: AtomicU8,
-    /// Set if the connection ends after its instance has left the list.
+    /// The instance whose removal ends this connection. Empty without `-removal-timeout`.
     instance: Weak<Endpoint>,
     is_removed: AtomicBool,
     waker: AtomicWaker,
@@ -77,7 +77,7 @@ impl Link {
         link
     }
 
-    /// The peer is alive, but may not have acknowledged the last write.
+    /// Records a read. It shows that the peer is alive, but not that it has acknowledged the last write.
     pub(super) fn note_read(&self) {
         self.silent_sweeps.store(1, Relaxed);
     }
@@ -88,7 +88,7 @@ impl Link {
         }
     }
 
-    /// Call it when a read or a write has to wait, which fails instead if the connection must end.
+    /// Fails if the peer is gone or the instance was removed. Call it whenever a read or a write has to wait.
     pub(super) fn check(&self, socket: &TcpStream, context: &Context<'_>) -> io::Result<()> {
         self.waker.register(context.waker());
         if self.is_removed.load(Relaxed) {
@@ -100,7 +100,7 @@ impl Link {
         if self.silent_sweeps.load(Relaxed) <= SILENT_SWEEPS {
             return Ok(());
         }
-        // Where the kernel cannot be asked, its own limit applies.
+        // Where the socket's state is unavailable, only the kernel's own retransmission timeout applies.
         self.judge(tcp::send_state(socket).unwrap_or_default())
     }
 

@@ -81,10 +81,10 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 // The settings of HTTP/2.
 const HEADER_BYTES_MAX: u32 = 64 << 10;
 const CLIENT_STREAMS_MAX: u32 = 1000;
-/// What a stream that is not read can hold, and what any stream can move in a round trip.
+/// The HTTP/2 stream window, in bytes: the most that a stream buffers, or transfers in one round trip.
 const STREAM_WINDOW: u32 = 256 << 10;
-/// The largest that HTTP/2 allows, so that streams which are not read neither stall nor end the others: h2 closes a
-/// connection whose unread frames, at 256 bytes each, exceed half of this.
+/// The HTTP/2 connection window, in bytes. It is the largest allowed, so that unread streams neither stall nor end the
+/// others: h2 closes a connection whose unread frames, at 256 bytes each, exceed half of this.
 const CONNECTION_WINDOW: u32 = (1 << 31) - 1;
 
 pub(crate) struct Proxy {
@@ -94,7 +94,7 @@ pub(crate) struct Proxy {
     pub(crate) registry: Arc<Registry>,
     pub(crate) readiness: Arc<Readiness>,
     zone: OnceLock<String>,
-    /// One for each upstream.
+    /// The listeners of `upstreams`, in the same order.
     listeners: Vec<Arc<TcpListener>>,
     /// The listeners of `-http-proxy`, with their addresses. The program uses the last.
     name_listeners: Vec<(Arc<TcpListener>, SocketAddr)>,
@@ -169,7 +169,7 @@ impl Proxy {
         self.name_listeners.iter().map(|(_, listen)| *listen).collect()
     }
 
-    /// Empty until it is known.
+    /// The sidecar's zone; empty until it is known.
     pub(crate) fn zone(&self) -> &str {
         self.zone.get().map_or("", String::as_str)
     }
@@ -202,13 +202,13 @@ pub(crate) fn open(runtime: &Handle, purpose: String, address: SocketAddr) -> Re
     listen(address).map(Arc::new).map_err(|source| Error::Listen { purpose, address, source })
 }
 
-/// Only a port on loopback leads to other hosts, so a program always gets one.
+/// Opens the ports of `-http-proxy`. A program always gets one on loopback, since only that leads to other hosts.
 fn open_for_names(runtime: &Handle, settings: &Settings) -> Result<Vec<(Arc<TcpListener>, SocketAddr)>, Error> {
     let mut addresses = Vec::from_iter(settings.http_proxy);
     if let Some(public) =
         settings.http_proxy.filter(|address| !settings.command.is_empty() && !names::is_loopback(*address))
     {
-        // A wildcard address has taken the port on loopback too.
+        // A wildcard listener has taken this port on loopback too, so use any free one.
         addresses.push((Ipv4Addr::LOCALHOST, if public.ip().is_unspecified() { 0 } else { public.port() }).into());
     }
     let open = |address| {
@@ -223,7 +223,7 @@ fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     socket.set_reuseaddr(true)?;
     lictor_runtime::net::sockets::set_dual_stack(&socket2::SockRef::from(&socket), address)?;
-    // Accepted connections inherit these.
+    // Accepted connections inherit these socket options.
     endpoint::configure(&socket2::SockRef::from(&socket))?;
     socket.bind(address)?;
     socket.listen(BACKLOG)

@@ -13,7 +13,7 @@ use lictor_base::time::Instant;
 use lictor_runtime::os::clock;
 use std::sync::{Arc, Mutex};
 
-/// Beyond this, the least recently used connection is closed.
+/// Maximum number of idle connections in a pool. Beyond it, the least recently used is closed.
 const IDLE_MAX: usize = 16;
 
 pub(super) struct PrivateConnection {
@@ -38,7 +38,7 @@ impl IdleConnection {
     }
 }
 
-/// Oldest first.
+/// The idle upstream connections that are reserved for one client connection, oldest first.
 #[derive(Default)]
 pub(super) struct PrivatePool(Mutex<Vec<IdleConnection>>);
 
@@ -55,13 +55,14 @@ impl PrivatePool {
         logins.rfind(|idle| is_own(&idle.connector)).map(|idle| idle.address.clone())
     }
 
-    /// A connection with a login is used at any age, unless the request `has_login` credentials for a new one.
+    /// Takes an idle connection to `endpoint`. One that is logged in is used at any age, unless the request brings new
+    /// credentials (`has_login`).
     pub(super) fn take(&self, endpoint: &Endpoint, is_repeatable: bool, has_login: bool) -> Option<PrivateConnection> {
         let mut pool = lock(&self.0);
         let position = pool.iter().rposition(|idle| idle.leads_to(endpoint) && idle.connection.sender.is_ready())?;
         let IdleConnection { connection, connector, since, .. } = pool.remove(position);
         let is_safe = is_repeatable || connector.options.keep_alive.is_safe_after(clock::now().since(since));
-        // No age is safe at an inherited proxy, but its handshake takes several requests on one connection.
+        // An inherited proxy's connection is never safe to reuse, but its login needs several requests on one.
         let can_log_in = has_login && connector.options.keep_alive != KeepAlive::InheritedProxy;
         (is_safe || (connection.has_login && !can_log_in)).then_some(connection)
     }

@@ -11,7 +11,7 @@ pub(crate) struct Registry {
     /// The upstreams that have a port of their own. In the mesh they change with the configuration.
     pub(crate) declared: ArcSwap<Vec<Arc<Upstream>>>,
     pub(crate) names: Option<Arc<Names>>,
-    /// Empty if the sidecar has none. In the mesh, the proxy's configuration names it.
+    /// The name of the sidecar's service; empty if it has none. In the mesh, the proxy's configuration sets it.
     pub(crate) service: ArcSwap<String>,
     /// The ID of the registered instance or proxy.
     pub(crate) id: Option<String>,

@@ -54,7 +54,7 @@ pub(super) async fn relay(
             idle.touch();
         }
         ready!(IdleTimer::poll_expiry(&mut idle, context));
-        // The kernel of a frozen instance still accepts connections.
+        // No response at all counts as a stall: the kernel of a frozen instance still accepts connections.
         Poll::Ready(if is_unanswered { Outcome::Stalled(clock::now().since(started)) } else { Outcome::Error })
     })
     .await
@@ -66,11 +66,11 @@ struct Direction {
     bytes: u64,
     /// What the destination has not accepted yet.
     unsent: Bytes,
-    /// TLS may have accepted bytes that the socket has not.
+    /// Whether a flush is due, since TLS may have accepted bytes that the socket has not.
     needs_flush: bool,
     source_ended: bool,
-    /// The destination may still have a response to read, so this does not end the other direction. Input is discarded
-    /// meanwhile, since its sender may not read before it has written everything.
+    /// Whether the destination accepts no more data. It may still have sent a response, so the other direction goes on.
+    /// Further input is discarded, since its sender may not read before it has written everything.
     destination_closed: bool,
 }
 

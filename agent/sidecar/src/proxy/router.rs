@@ -10,16 +10,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub(crate) trait Router: Send + Sync {
-    /// The host of requests that name none.
+    /// The `Host` to use for requests that have none.
     fn service(&self) -> &str;
 
-    /// Gets the request without the headers of its connection, and may change it. Must not block.
+    /// Chooses a request's upstream, and may change the request, whose hop-by-hop headers are gone. Must not block.
     fn route(&self, head: &mut request::Parts) -> Result<Plan, Rejection>;
 
     /// Counts and logs a connection whose client has sent something other than HTTP.
     fn record_not_http(&self) {}
 
-    /// Whether its clients are other proxies, and its upstream is the local program.
+    /// Whether this is the mesh's public listener: its clients are proxies, and its upstream is the local program.
     fn is_public_listener(&self) -> bool {
         false
     }
@@ -41,7 +41,7 @@ pub(crate) trait Destination: Router {
     /// As [`Router::route`], for a TCP connection.
     fn route_connection(&self) -> Result<Plan, Rejection>;
 
-    /// Whether it is known to accept nothing but HTTP.
+    /// Whether the destination is known to accept only HTTP.
     fn is_http(&self) -> bool {
         false
     }
@@ -99,7 +99,7 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// `targets` are in order of preference.
+    /// A plan that starts at the first usable of `targets`, which are in order of preference.
     pub(crate) fn with_targets<'a>(
         targets: impl Iterator<Item = &'a Arc<Upstream>>,
         forwarding: Option<Arc<ForwardingPolicy>>,
@@ -110,7 +110,7 @@ impl Plan {
     }
 }
 
-/// A response of the proxy itself.
+/// An error response or redirect that the proxy generates itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Rejection {
     pub(crate) status: StatusCode,
@@ -136,9 +136,9 @@ impl Rejection {
 /// How a request is forwarded, where that differs from a plain upstream.
 #[derive(Clone, Debug)]
 pub(crate) struct ForwardingPolicy {
-    /// `None` for the client's major version.
+    /// The HTTP version to use towards the instance. `None` keeps the client's major version.
     pub(crate) version: Option<Version>,
-    /// For all attempts together; zero for no limit.
+    /// The timeout for all attempts together; zero for no limit. `None` for the upstream's default.
     pub(crate) timeout: Option<Duration>,
     pub(crate) retries: Option<RetryPolicy>,
     pub(crate) response_headers: Vec<HeaderChanges>,
@@ -148,7 +148,7 @@ impl ForwardingPolicy {
     pub(crate) const DEFAULT: Self = Self { version: None, timeout: None, retries: None, response_headers: Vec::new() };
 }
 
-/// When a request of any method is sent again. One that no instance has processed always is.
+/// The conditions under which a route retries requests of any method. Unprocessed requests are always retried.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RetryPolicy {
     pub(crate) count: usize,
@@ -172,7 +172,7 @@ pub(crate) struct HeaderChanges {
 }
 
 impl HeaderChanges {
-    /// In Envoy's order. A change is skipped if the map is full.
+    /// Applies the changes in Envoy's order: remove, add, set. A change is skipped if the map is full.
     pub(crate) fn apply(&self, headers: &mut HeaderMap) {
         for name in &self.remove {
             headers.remove(name);

@@ -13,21 +13,22 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 
-/// Up to this size, a copy and `send` cost less than `writev`.
+/// The size, in bytes, up to which slices are joined for one `send`, which then costs less than `writev`.
 const JOINED_MAX: usize = 2048;
-/// rustls's default for the output that it holds.
+/// The most output that rustls may buffer, in bytes. This is its default.
 const TLS_BUFFER_MAX: usize = 64 << 10;
 
 pub(crate) struct Stream {
     transport: Transport,
     resets_on_close: bool,
-    /// A server may respond and close before it has read the request, and hyper reads no response after a failed write.
+    /// Whether to ignore writes to a closed peer. A server may respond and close before it has read the request, and
+    /// hyper reads no response after a failed write.
     pub(super) ignores_write_errors: bool,
-    /// The system reports a reset or a timeout only once, and a write has seen it.
+    /// Whether a write has seen a reset or a timeout. The system reports that only once, and reads must fail too.
     was_reset: bool,
-    /// `None` for a connection of the program.
+    /// The state for detecting a dead peer. `None` for a connection from the local program.
     link: Option<Arc<Link>>,
-    /// Set while a write waits. hyper and TLS hold data then, also after their client has gone.
+    /// Delays the sidecar's exit while a write waits: hyper and TLS hold data then, even if their client has gone.
     blocked: Option<ExitGuard>,
 }
 
@@ -53,7 +54,7 @@ impl Stream {
         Self::new(Transport::Plain(stream))
     }
 
-    /// For a socket on which the reset of [`Self::set_reset_on_close`] is set already.
+    /// As `plain`, for a socket that is already set to reset on close; see [`Self::set_reset_on_close`].
     pub(super) fn plain_with_reset(stream: TcpStream) -> Self {
         Self { resets_on_close: true, ..Self::plain(stream) }
     }
@@ -62,7 +63,7 @@ impl Stream {
         Self::new(Transport::Tls(Box::new(stream.into())))
     }
 
-    /// Has the connection end if its peer vanishes, or if this instance stays out of the list for too long.
+    /// Makes the connection end if its peer vanishes, or if `instance` has been removed for `-removal-timeout`.
     pub(crate) fn watched(self, connections: &Arc<Connections>, instance: Weak<Endpoint>) -> Self {
         Self { link: Some(Link::new(connections, instance)), ..self }
     }
@@ -137,7 +138,7 @@ impl AsyncRead for Stream {
         let result = match &mut self.transport {
             Transport::Plain(stream) => Pin::new(&mut stream.take(limit)).poll_read(context, buffer),
             Transport::Tls(stream) => match Pin::new(&mut stream.take(limit)).poll_read(context, buffer) {
-                // Many peers close without `close_notify`. The program's own connection could not show the difference.
+                // Treat a missing `close_notify` as an orderly end: many peers omit it, and plain TCP has none.
                 Poll::Ready(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
                 result => result,
             },

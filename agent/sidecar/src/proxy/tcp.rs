@@ -13,7 +13,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use std::sync::Arc;
 
-/// Without an instance, the connection is closed.
+/// Relays a client's connection to an instance. If none accepts it, the connection is closed.
 pub(crate) fn serve(
     client: Stream,
     upstream: Arc<Upstream>,
@@ -39,7 +39,7 @@ pub(crate) async fn serve_or_else(
     transfer(client, Bytes::new(), instance, &owner).await;
 }
 
-/// `unread` has been received from the client already.
+/// Relays between a client and a connected instance. `unread` has already been received from the client.
 pub(super) async fn transfer(mut client: Stream, unread: Bytes, instance: (Stream, Lease), owner: &Owner) {
     let (mut instance, mut lease) = instance;
     client.set_reset_on_close(true);

@@ -18,7 +18,7 @@ pub(super) fn start() -> io::Result<(Handle, oneshot::Sender<()>)> {
     Ok((handle, stop))
 }
 
-/// The threads that share the connections with the one that accepts them.
+/// The additional proxy threads, which take turns with the accepting thread at serving new connections.
 #[derive(Default)]
 pub(super) struct Workers {
     threads: Vec<(Handle, oneshot::Sender<()>)>,
@@ -26,7 +26,7 @@ pub(super) struct Workers {
 }
 
 impl Workers {
-    /// `count` includes the accepting thread.
+    /// Starts the threads. `count` includes the accepting thread, which runs already.
     pub(super) fn start(count: NonZeroUsize) -> io::Result<Self> {
         let threads = (1..count.get()).map(|_| start()).collect::<io::Result<_>>()?;
         Ok(Self { threads, ..Self::default() })

@@ -29,7 +29,7 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// `None` for other trust domains, and for the certificates of agents and gateways, which the same CA signs.
+    /// Parses a SPIFFE ID. `None` for other trust domains, and for agents and gateways, which the same CA signs.
     fn parse(uri: &str, trust_domain: &str) -> Option<Self> {
         let (domain, path) = uri.strip_prefix("spiffe://")?.split_once('/')?;
         let (datacenter, service) = path.strip_prefix("ns/default/dc/")?.split_once("/svc/")?;
@@ -54,12 +54,12 @@ impl Identity {
     }
 }
 
-/// The versions and cipher suites of one direction, in the words of the `mesh` entry. Empty texts restrict nothing.
+/// The TLS versions and cipher suites of one direction, as the `mesh` entry names them. Empty values allow all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Parameters {
     pub(crate) min_version: String,
     pub(crate) max_version: String,
-    /// For TLS 1.2.
+    /// The allowed cipher suites for TLS 1.2.
     pub(crate) cipher_suites: Vec<String>,
 }
 
@@ -74,7 +74,7 @@ impl Parameters {
             && (is_tls13 || self.cipher_suites.is_empty() || self.cipher_suites.iter().any(is_listed))
     }
 
-    /// Without any suite, rustls refuses to build a configuration.
+    /// Limits `provider` to the allowed suites, and lists their versions. If none is left, rustls builds no config.
     fn restrict(&self, mut provider: CryptoProvider) -> (CryptoProvider, Vec<&'static SupportedProtocolVersion>) {
         provider.cipher_suites.retain(|suite| self.allows(*suite));
         let has_suite = |version: &&SupportedProtocolVersion| {
@@ -107,9 +107,9 @@ pub(crate) enum TlsMaterialError {
 
 struct Configs {
     trust_domain: String,
-    /// `None` if the parameters allow nothing that is implemented.
+    /// The connector for outgoing TLS. `None` if the parameters allow nothing that is implemented.
     client: Option<TlsConnector>,
-    /// Without and with ALPN for HTTP.
+    /// The acceptors for incoming TLS: without and with ALPN for HTTP.
     servers: Option<[Acceptor; 2]>,
 }
 
@@ -118,7 +118,7 @@ struct Configs {
 pub(crate) struct Credentials(ArcSwapOption<Configs>);
 
 impl Credentials {
-    /// Sessions are never resumed, so that every connection is verified against the current roots.
+    /// Installs new certificates. Sessions are never resumed, so every connection is verified against current roots.
     pub(crate) fn update(&self, material: &TlsMaterial) -> Result<(), TlsMaterialError> {
         let store = TrustStore::new(&certificates(material.roots.as_bytes()));
         let leaf = PrivateKey::from_pem(&material.key)?.certified(certificates(material.chain.as_bytes()))?;
@@ -157,7 +157,7 @@ impl Credentials {
         self.0.load_full().ok_or_else(|| io::Error::other("this proxy has no certificate yet"))
     }
 
-    /// Returns the client's verified identity.
+    /// Does the server's side of the handshake, and returns the stream with the client's verified identity.
     pub(crate) async fn accept(&self, socket: TcpStream, is_http: bool) -> io::Result<(Stream, Identity)> {
         let configs = self.configs()?;
         let servers = configs.servers.as_ref().ok_or_else(|| unsupported("Incoming"))?;
@@ -180,10 +180,10 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
-    /// No data is sent before the identity is verified.
+    /// Does the client's side of the handshake, and verifies the instance's identity before any data is sent.
     pub(super) async fn connect(&self, socket: TcpStream) -> io::Result<Stream> {
         let configs = self.credentials.configs()?;
-        // Only gateways need the name. With an address, none is sent.
+        // Only gateways need the SNI. If it is no valid name, use an address, for which none is sent.
         let name = ServerName::try_from(self.sni.clone()).unwrap_or_else(|_| Ipv4Addr::UNSPECIFIED.into());
         let connector = configs.client.as_ref().ok_or_else(|| unsupported("Outgoing"))?;
         let stream =

@@ -87,7 +87,7 @@ impl Calls {
         self.undelivered.record(failure);
     }
 
-    /// `status`: that of HTTP, also for gRPC.
+    /// Counts an error response. `status` is the HTTP status, or for gRPC its HTTP equivalent.
     pub(crate) fn count_error(&mut self, status: u16, fault: Fault) {
         let class = if status < 500 { &mut self.client_errors } else { &mut self.server_errors };
         class.record(Failure::Response(fault));
@@ -97,7 +97,7 @@ impl Calls {
         self.latency.buckets[Histogram::bucket(latency.as_secs_f64())] += 1;
     }
 
-    /// A stream can fail long after it was counted, so the failures may outnumber the requests.
+    /// The number of calls, but at least that of the failures: a stream can fail in a later period than it began.
     pub(super) fn total(&self) -> u64 {
         (self.requests + self.connections).max(self.client_errors.count + self.failures())
     }
@@ -106,7 +106,7 @@ impl Calls {
         self.server_errors.count + self.undelivered.count
     }
 
-    /// The last failure of the class that matters most.
+    /// The last failure of the larger class: undelivered calls or server errors. Otherwise, the last client error.
     pub(super) fn last_failure(&self) -> Option<&Failure> {
         let worst =
             if self.undelivered.count >= self.server_errors.count { &self.undelivered } else { &self.server_errors };
@@ -142,7 +142,7 @@ pub(crate) enum Refusal {
 }
 
 impl Refusal {
-    /// `None` for a denial.
+    /// The failure to report for this refusal. `None` for a denial by intentions.
     pub(super) const fn failure(self) -> Option<Failure> {
         match self {
             Self::DeniedRequest | Self::DeniedConnection => None,
@@ -156,7 +156,7 @@ impl Refusal {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RefusedCalls {
     pub(super) calls: u64,
-    /// How many an intention that names the source has denied.
+    /// How many of the calls were denied by an intention that names the source.
     pub(super) intended: u64,
     pub(super) last_at: Instant,
 }

@@ -22,10 +22,10 @@ use window::{Period, Window};
 
 const INTERVAL: Duration = Duration::from_secs(10);
 const INTERVAL_MAX: Duration = Duration::from_secs(600);
-/// Shorter than an interval, so that a report to a lost leader does not delay the next.
+/// Timeout of a report. It is shorter than an interval, so that a report to a lost leader does not delay the next.
 const TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Returns only if reports are turned off.
+/// Sends traffic reports periodically. Returns only if they are turned off.
 pub(crate) async fn report(agent: &impl Agent, settings: &Settings, registry: &Registry) {
     if !settings.reports_traffic {
         return;
@@ -42,7 +42,7 @@ pub(crate) async fn report(agent: &impl Agent, settings: &Settings, registry: &R
         agent.sleep(next.since(agent.now())).await;
         let now = agent.now();
         let mut period = Period::new(std::mem::take(&mut lock(&registry.refusals)));
-        // In the mesh, the local service is no upstream.
+        // In the mesh, skip the balancer of the local service, which is no upstream.
         for upstream in registry.upstreams() {
             if upstream.is_in_mesh() == is_mesh && !upstream.options.is_passthrough {
                 period.collect(&upstream);
@@ -50,7 +50,7 @@ pub(crate) async fn report(agent: &impl Agent, settings: &Settings, registry: &R
         }
         window.push(period, now);
 
-        // One empty report ends the last one before it expires.
+        // When traffic stops, send one empty report, which clears the previous one before it expires.
         let is_idle = window.is_empty();
         if !(is_idle && was_idle) {
             let mut body = window.report(&registry.service.load(), &id, is_mesh, interval);
@@ -70,7 +70,7 @@ pub(crate) async fn report(agent: &impl Agent, settings: &Settings, registry: &R
     }
 }
 
-/// Returns the interval that the leader asks for.
+/// Sends a report, and returns the interval that the leader asks for.
 async fn send(agent: &impl Agent, body: &Value) -> Result<Duration, ClientError> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]

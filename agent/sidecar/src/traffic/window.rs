@@ -14,7 +14,7 @@ const LENGTH_MIN: Duration = Duration::from_secs(55);
 const TARGETS_MAX: usize = 200;
 const INSTANCES_MAX: usize = 3;
 
-/// The default stands for all requested names that have never had an instance.
+/// The callee in a row of the report. The default value groups all requested names that never had an instance.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Target {
     service: String,
@@ -59,7 +59,7 @@ impl Period {
 /// The recent periods.
 pub(super) struct Window {
     start: Instant,
-    /// Each with its end, the oldest first.
+    /// The periods, each with its end time, oldest first.
     periods: VecDeque<(Period, Instant)>,
 }
 

@@ -1,7 +1,7 @@
-//! Limits what a gateway's visitors can reach.
+//! Limits what *visitors* can reach: the external clients of a program that is a gateway or reverse proxy.
 //!
-//! Through a proxy, Go and Node take a request's destination from `Host`, which a gateway copies from its visitor. The proxy
-//! never learns the intended backend.
+//! Through a proxy, Go and Node take a request's destination from `Host`, which a gateway copies from its visitor. The
+//! proxy never learns the intended backend.
 
 use super::target::split;
 use crate::balancer::Address;
@@ -13,15 +13,15 @@ use std::net::{IpAddr, ToSocketAddrs as _};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// Not `Via`, with which nginx stops compressing.
+/// The header that counts a request's passes through `-http-proxy`. `Via` would make nginx stop compressing.
 const HOPS: HeaderName = HeaderName::from_static("lictor-hops");
-/// Services that copy all headers into their own calls pass several times without a loop.
+/// The allowed hop counts. A request can pass several times without a loop, if services copy all headers.
 const HOP_COUNTS: [&str; 10] = ["1", "2", "3", "4", "5", "6", "7", "8", "9", "10"];
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
-/// Behind a proxy, this machine's resolver may never respond for outside names.
+/// Timeout of a DNS lookup. Behind a proxy, this machine's resolver may never respond for outside names.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
-/// A lookup cannot be cancelled, and blocks a thread.
+/// Limits concurrent DNS lookups, since each blocks a thread and cannot be cancelled.
 static LOOKUPS: Semaphore = Semaphore::const_new(16);
 
 #[derive(Debug, thiserror::Error)]
@@ -37,7 +37,7 @@ impl From<VisitorError> for Rejection {
     }
 }
 
-/// Counts this pass in the request, and ends a loop.
+/// Increments the request's hop count, and rejects the request if it is in a loop.
 pub(super) fn count_hop(headers: &mut HeaderMap) -> Result<(), Rejection> {
     let earlier: usize = headers.get(HOPS).and_then(|count| count.to_str().ok()?.parse().ok()).unwrap_or(0);
     let Some(count) = HOP_COUNTS.get(earlier) else {
@@ -55,7 +55,7 @@ pub(super) fn is_forwarded(headers: &HeaderMap) -> bool {
     headers.contains_key(FORWARDED_FOR) || headers.contains_key(FORWARDED)
 }
 
-/// Refuses a request for the very host that the visitor has named: the gateway has not chosen it.
+/// Refuses a request whose destination equals its forwarded host: the external client chose it, not the gateway.
 pub(super) fn check_destination(head: &request::Parts) -> Result<(), VisitorError> {
     let lines = |name| head.headers.get_all(name).into_iter().filter_map(|line| line.to_str().ok());
     let pairs = lines(FORWARDED).flat_map(|line| line.split([',', ';'])).filter_map(|pair| pair.split_once('='));
@@ -77,7 +77,7 @@ fn address(text: &str) -> Option<(String, u16)> {
     Some((host.to_ascii_lowercase(), port))
 }
 
-/// Refuses the addresses whose servers trust any caller for being on this machine.
+/// Refuses loopback, link-local and unspecified addresses, whose servers trust any caller on this machine.
 pub(in crate::proxy) fn check_address(ip: IpAddr) -> Result<(), VisitorError> {
     let ip = ip.to_canonical();
     let is_link_local = match ip {
@@ -90,7 +90,7 @@ pub(in crate::proxy) fn check_address(ip: IpAddr) -> Result<(), VisitorError> {
     Ok(())
 }
 
-/// Accepts a name that this machine cannot resolve: a next hop may, and has its own rules.
+/// Resolves a host, and applies `check_address`. A name that does not resolve passes: the next hop has its own rules.
 pub(super) async fn check_name(Address { host, port }: Address) -> Result<(), VisitorError> {
     let lookup = async {
         let permit = LOOKUPS.acquire().await.ok()?;

@@ -23,7 +23,7 @@ pub(super) struct Hosts {
 }
 
 impl Hosts {
-    /// `head` is as the client has sent it.
+    /// The destination for a request to `host`. `head` must be as the client has sent it.
     pub(super) async fn get(
         &self,
         host: &Address,

@@ -4,7 +4,8 @@ use super::target::{Target, TargetParser, protocol, to_origin_form};
 use http::{Method, Request, header};
 use lictor_base::malformed::Verdict;
 
-/// `METHOD TARGET [HOST]`. Only a name in the domain is a service, and `Host` alone leads nowhere else.
+/// Fuzz target for `METHOD TARGET [HOST]`. Checks that only names in the domain are services, and that `Host` alone
+/// never leads to another host.
 pub fn target(bytes: &[u8]) -> Verdict {
     let early = protocol(&bytes[..bytes.len() / 2]);
     assert!(early.is_none() || early == protocol(bytes), "the protocol of a tunnel depends on how its bytes arrive");

@@ -69,7 +69,7 @@ impl Names {
         }
     }
 
-    /// Whether `http://NAME` leads to an instance, on loopback.
+    /// Whether a request for `http://NAME` at a loopback listener would find an instance.
     pub(super) async fn has_instance(&self, name: Name) -> bool {
         let Ok(service) = self.table.resolve(&name).await else { return false };
         if service.has_instances() || !service.upstreams().iter().any(|upstream| upstream.has_portless()) {
@@ -95,7 +95,7 @@ impl Names {
             let routing = Routing::ByName(Arc::clone(&router));
             connections.spawn(client, |client, owner| {
                 let client = Socket::new(Stream::plain(client), Bytes::new(), &owner);
-                // Without a request, there is no name under which the call could count.
+                // Other protocols are not reported: without a request, there is no upstream to count them for.
                 connection::serve_socket(client, routing, buffers, owner, || {})
             });
         })
@@ -110,12 +110,12 @@ pub(crate) const fn is_loopback(address: SocketAddr) -> bool {
 pub(super) struct NameRouter {
     names: Arc<Names>,
     listen: SocketAddr,
-    /// Resolved for each request, since its name may leave the table while the tunnel is idle.
+    /// The target of the tunnel, if any. It is resolved per request, since an idle name may leave the table.
     tunnel: Option<Target>,
 }
 
 impl NameRouter {
-    /// Leaves the request as its client would have sent it without a proxy, except for the count of hops.
+    /// Finds a request's destination. Also rewrites the request as if sent without a proxy, and counts the hop.
     pub(super) async fn select(&self, head: &mut request::Parts) -> Resolution {
         gateway::count_hop(&mut head.headers)?;
         if let Some(target) = &self.tunnel {
@@ -164,7 +164,7 @@ impl NameRouter {
         Ok(at_port)
     }
 
-    /// Rules are case-sensitive, and without an instance only the request shows how a service is spelled.
+    /// Resolves a name. After a denial, retries with the request's capitalization, since ACL rules are case-sensitive.
     async fn look_up(&self, name: &Name, head: &request::Parts) -> Resolution {
         let resolution = self.names.table.resolve(name).await;
         if resolution.as_ref().is_err_and(|rejection| rejection.status == StatusCode::FORBIDDEN)

@@ -12,12 +12,12 @@ pub(super) struct PlainTunnel;
 #[derive(PartialEq)]
 pub(crate) struct NextHop {
     pub(crate) address: Address,
-    /// For `Proxy-Authorization`.
+    /// The value of `Proxy-Authorization`, if the proxy's URL has credentials.
     pub(crate) credentials: Option<HeaderValue>,
 }
 
 impl NextHop {
-    /// `None` unless the URL is that of a plain HTTP proxy.
+    /// Parses a proxy's URL. `None` unless it is that of a plain HTTP proxy.
     pub(crate) fn parse(url: &str) -> Option<Self> {
         let hop = Self::new(&Matcher::builder().http(url).build_lossy().intercept(&Uri::from_static("http://host"))?)?;
         // With a `/` in the password, the credentials would be taken for the address, and logged.
@@ -37,19 +37,19 @@ impl NextHop {
 
 pub(crate) struct NextHops {
     matcher: Matcher,
-    /// The entries of `no_proxy`. The matcher knows no ports.
+    /// The entries of `no_proxy`, to match those with a port, which `matcher` ignores.
     exceptions: Vec<String>,
 }
 
 impl NextHops {
-    /// An empty URL stands for direct connections.
+    /// Takes the proxy URLs for HTTP and HTTPS. An empty URL means direct connections.
     pub(crate) fn new(http: &str, https: &str, no_proxy: &str) -> Self {
         let entries = no_proxy.split([',', ' ']).chain(["localhost", "127.0.0.1", "::1"]);
         let exceptions = Vec::from_iter(entries.map(|entry| entry.trim_start_matches("*.").to_ascii_lowercase()));
         Self { matcher: Matcher::builder().http(http).https(https).no(exceptions.join(",")).build_lossy(), exceptions }
     }
 
-    /// `None` for a direct connection.
+    /// The proxy through which a request reaches `target`. `None` for a direct connection.
     pub(crate) fn select(&self, target: &Address, head: &request::Parts) -> Option<NextHop> {
         let is_https = if head.method == Method::CONNECT {
             target.port != HTTP_PORT && head.extensions.get::<PlainTunnel>().is_none()
@@ -59,7 +59,7 @@ impl NextHops {
         self.for_scheme(if is_https { "https" } else { "http" }, target)
     }
 
-    /// Whether only a tunnel's content shows its next hop. CONNECT names no scheme, and Node also uses it for `http://`.
+    /// Whether a tunnel's next hop depends on its first bytes. CONNECT has no scheme, and Node uses it for HTTP too.
     pub(super) fn depends_on_content(&self, target: &Address) -> bool {
         !matches!(target.port, HTTP_PORT | HTTPS_PORT)
             && self.for_scheme("http", target) != self.for_scheme("https", target)

@@ -5,21 +5,21 @@ use std::fmt;
 
 pub(super) const HTTP_PORT: u16 = 80;
 pub(super) const HTTPS_PORT: u16 = 443;
-/// An instance that is registered at one of these serves the port of the URL's scheme, as it does for clients of DNS.
+/// The registered ports that a URL's default port (80 or 443) replaces, as it would for a client that uses DNS.
 const REPLACEABLE: [u16; 3] = [0, HTTP_PORT, HTTPS_PORT];
 
-/// How a call differs from one to every instance at its registered port.
+/// How the port in a request selects instances. Without one, every instance is called at its registered port.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Port {
-    /// 80 or 443, in place of the [`REPLACEABLE`] ports.
+    /// 80 or 443. It replaces a registered port that is [`REPLACEABLE`]; other instances keep theirs.
     Standard(u16),
     /// 443 for instances without a port. gRPC clients default to 443 even without TLS, so it does not replace 80.
     PlainGrpc,
-    /// Only at the instances whose main port it is.
+    /// Selects only the instances whose main port this is.
     Registered(u16),
-    /// At the instances that have registered it, or else at any, as with DNS.
+    /// Selects the instances that have registered this port. If none has, calls all at it, as with DNS.
     Any(u16),
-    /// At the instances that have a port with this name.
+    /// Selects the instances that have a port with this name.
     Named(String),
 }
 
@@ -38,7 +38,7 @@ impl RegisteredPorts {
 }
 
 impl Port {
-    /// `registered` has the main ports of all instances. `None` if the requested port changes nothing.
+    /// Interprets a requested port, given the main ports of all instances. `None` if it changes nothing.
     pub(super) fn select(
         requested: u16,
         registered: &BTreeSet<u16>,

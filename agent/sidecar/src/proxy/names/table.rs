@@ -21,23 +21,23 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::timeout;
 
 const NAMES_MAX: usize = 256;
-/// A burst of new names must not evict the others, or take all of the agent's connections.
+/// Maximum number of pending lookups, so that new names neither evict the others nor take all agent connections.
 const PENDING_MAX: usize = 64;
-/// The same for names without instances, including the pending ones.
+/// Maximum number of names without instances, including pending ones, so that they do not evict the others.
 const EMPTY_MAX: usize = PENDING_MAX + 32;
-/// So many recently used names keep their idle connections when another one is added.
+/// The number of recently used names that keep their idle connections when another name is added.
 const POOLED_MAX: usize = 64;
-/// Longer than the agent waits for a server, so that the response has the agent's reason.
+/// Timeout of a lookup. It is longer than the agent's wait for a server, so that the agent's error is reported.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
-/// Bounds the rate of lookups for a name that fails.
+/// How long a failed lookup is cached, which limits the rate of lookups for that name.
 const FAILURE_TTL: Duration = Duration::from_millis(250);
 /// How long a name without instances stays after its last request.
 const EMPTY_TTL: Duration = Duration::from_secs(60);
 
 pub(crate) type Resolution = Result<Arc<dyn Destination>, Rejection>;
-/// Each value replaces the one before, and an error is the last.
+/// The successive destinations of a name. Each replaces the one before, and an error ends the stream.
 pub(crate) type Resolutions<'a> = LocalBoxStream<'a, Resolution>;
-/// `None` while the name is pending.
+/// Receives a name's current destination, which is `None` while its lookup is pending.
 type Subscription = watch::Receiver<Option<Resolution>>;
 
 struct Entry {
@@ -63,7 +63,7 @@ impl Entry {
             || self.any_upstream(Upstream::has_portless)
     }
 
-    /// The lowest is evicted. Its requests in progress are not affected.
+    /// The entry's rank for eviction: the lowest goes first. Eviction does not affect requests in progress.
     fn priority(&self, name: &Name) -> impl Ord + use<> {
         let is_pending = self.subscription.borrow().is_none();
         (is_pending, self.any_upstream(Upstream::is_active), self.has_instances(), name.port.is_none(), self.last_used)
@@ -79,7 +79,7 @@ struct Lookup {
 pub(crate) struct NameTable {
     entries: Mutex<HashMap<Name, Entry>>,
     pending: Arc<Semaphore>,
-    /// Bounded by the permits of `pending`.
+    /// Queues new lookups for the main thread. The permits of `pending` bound the queue.
     sender: mpsc::UnboundedSender<Lookup>,
     receiver: tokio::sync::Mutex<mpsc::UnboundedReceiver<Lookup>>,
     log_throttle: OncePerMinute,
@@ -97,7 +97,7 @@ impl NameTable {
         }
     }
 
-    /// Concurrent requests for a new name share one lookup.
+    /// Returns a name's destination, and looks it up if it is new. Concurrent requests share one lookup.
     pub(crate) async fn resolve(&self, name: &Name) -> Resolution {
         let mut subscription = None;
         if let Some(entry) = lock(&self.entries).get_mut(name).filter(|entry| !entry.has_ended()) {
@@ -157,7 +157,7 @@ impl NameTable {
         while let Some(resolution) = next {
             result.send_replace(Some(resolution.clone()));
             if let Err(rejection) = resolution {
-                // Few clients show the response to a CONNECT.
+                // Log the error too, since few clients show the response to a CONNECT.
                 if self.log_throttle.allows() {
                     tracing::warn!("{}", rejection.reason);
                 }
@@ -177,7 +177,7 @@ impl NameTable {
         destinations.iter().flat_map(|destination| destination.upstreams()).cloned().collect()
     }
 
-    /// Also removes the names that the token may no longer read, so that the next lookup names the missing rule.
+    /// Removes idle names without instances, and those hidden by ACLs, so that a new lookup names the missing rule.
     pub(super) fn sweep(&self, now: Instant) {
         lock(&self.entries).retain(|_, entry| {
             let is_used = now.since(entry.last_used) < EMPTY_TTL || entry.any_upstream(Upstream::is_active);
@@ -186,7 +186,8 @@ impl NameTable {
     }
 }
 
-/// Idle connections take half of a name's memory, and the process would keep that after a burst of new names.
+/// Closes the idle connections of the name that drops out of the `POOLED_MAX` most recent. They take half of a name's
+/// memory, which the process would keep after a burst of new names.
 fn release_connections(entries: &HashMap<Name, Entry>) {
     let mut by_use = Vec::from_iter(entries.values().filter(|entry| entry.has_instances()));
     by_use.sort_unstable_by_key(|entry| Reverse(entry.last_used));

@@ -18,12 +18,12 @@ const REQUEST_LINE_MAX: usize = 64 << 10;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Target {
-    /// Without a port, each instance is called at the one that it has registered.
+    /// A service, with the requested port. Without one, each instance is called at its registered port.
     Service(Name, Option<u16>),
     Host(Address),
 }
 
-/// A set of instances. The parser returns it in lower case.
+/// A service name from a request, with the selectors that narrow its instances. The parser returns lower case.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Name {
     pub(crate) service: String,
@@ -44,7 +44,7 @@ impl Name {
         }
     }
 
-    /// With the service as this request spells it, if that has capitals.
+    /// This name with the service capitalized as in the request. `None` if that is the same.
     pub(super) fn as_spelled(&self, head: &request::Parts) -> Option<Self> {
         let host = head.uri.host().or_else(|| head.headers.get(HOST)?.to_str().ok())?;
         let service =
@@ -72,7 +72,7 @@ impl fmt::Display for Name {
 pub(crate) struct TargetParser {
     dns: lictor_dns::Settings,
     own_ports: Vec<u16>,
-    /// The mesh leads only to a service's proxy, so ports are ignored.
+    /// Whether the sidecar is in the mesh. Ports are then ignored, since calls go to a service's proxy.
     is_mesh: bool,
 }
 
@@ -81,7 +81,7 @@ impl TargetParser {
     pub(crate) fn new(domains: &[String], own_ports: Vec<u16>, is_mesh: bool) -> Result<Self, Error> {
         let mut domains =
             domains.iter().map(|text| lictor_dns::domain(text).ok_or_else(|| Error::Domain(text.clone())));
-        // The agent knows whether a datacenter is its own.
+        // Treat every datacenter as another one: the agent knows which is its own.
         let mut dns = lictor_dns::Settings { datacenter: String::new(), ..lictor_dns::Settings::default() };
         dns.domain = domains.next().transpose()?.unwrap_or(dns.domain);
         dns.alt_domain = domains.next().transpose()?;
@@ -109,7 +109,7 @@ impl TargetParser {
             return Ok(Target::Service(Name { port: None, ..name }, Some(port)));
         }
 
-        // A web page can make a browser send any `Host` here, but no absolute target.
+        // Other hosts need an absolute target: a web page can make a browser send any `Host` here, but not that.
         if head.uri.authority().is_none() || head.version == Version::HTTP_2 {
             let domain = self.dns.domain.to_ascii();
             let reason = format!(
@@ -135,7 +135,7 @@ impl TargetParser {
     }
 }
 
-/// Some clients, such as BusyBox's `wget`, leave TLS to their proxy.
+/// Rejects schemes other than `http` and `ws`. Some clients, such as BusyBox's `wget`, leave TLS to their proxy.
 pub(super) fn check_scheme(target: &Uri) -> Result<(), Rejection> {
     let Some(scheme) = target.scheme_str().filter(|scheme| !["http", "ws"].contains(scheme)) else { return Ok(()) };
     let reason = format!(
@@ -149,7 +149,7 @@ fn without_user(authority: &Authority) -> &str {
     authority.as_str().rsplit('@').next().unwrap_or_default()
 }
 
-/// [`Authority::port`] does not tell an invalid port from a missing one.
+/// Splits an authority into host and port. `None` for an invalid port, which [`Authority::port`] treats as missing.
 pub(super) fn split(authority: &Authority, default_port: u16) -> Option<(&str, u16)> {
     let port = match without_user(authority).strip_prefix(authority.host())? {
         "" | ":" => default_port,

@@ -26,11 +26,11 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
 
-/// A client that is silent for this long waits for the server to speak first.
+/// How long to wait for a tunnel's first bytes. A silent client is assumed to wait for the server to speak first.
 const DETECTION_TIMEOUT: Duration = Duration::from_secs(1);
-/// A proxy asks for credentials before it connects, so a slower one wants none.
+/// How long to wait for the next hop to ask for credentials. It asks before it connects, so a slow one wants none.
 const CHALLENGE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Longer than Linux tries to connect, so that the next hop's own error comes first.
+/// Timeout of a CONNECT at the next hop. It exceeds Linux's connect timeout, so that the hop's own error comes first.
 const HOP_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// Why there is no tunnel.
@@ -46,7 +46,7 @@ impl From<Rejection> for Refusal {
     }
 }
 
-/// Boxed, since a tunnel serves requests in turn.
+/// Handles a CONNECT request. The future is boxed because it is recursive: a tunnel serves requests too.
 pub(in crate::proxy) fn respond<'a>(
     router: &'a NameRouter,
     head: &'a mut request::Parts,
@@ -72,7 +72,7 @@ async fn open(router: &NameRouter, head: &mut request::Parts, owner: &Owner) -> 
     } else {
         return Err(Rejection::new(StatusCode::NOT_IMPLEMENTED, "CONNECT needs an HTTP/1 connection of its own").into());
     };
-    // hyper would discard the tunnel's first bytes as that body.
+    // Refuse a body, since hyper would discard the tunnel's first bytes as that body.
     if head.headers.contains_key(header::TRANSFER_ENCODING)
         || head.headers.get(header::CONTENT_LENGTH).is_some_and(|length| length != "0")
     {
@@ -99,7 +99,7 @@ async fn open(router: &NameRouter, head: &mut request::Parts, owner: &Owner) -> 
         return Ok(());
     }
 
-    // Here the response can report a failure to connect.
+    // Connect before responding, so that the response can report a failure.
     let tunnel = Tunnel::open(&*destination, head).await?;
     owner.spawn(|owner| async move {
         if let Some(client) = Socket::upgraded(upgrade, &owner).await {
@@ -109,8 +109,8 @@ async fn open(router: &NameRouter, head: &mut request::Parts, owner: &Owner) -> 
     Ok(())
 }
 
-/// Fails if the next hop for HTTPS asks for the client's credentials, which it cannot once the tunnel is accepted.
-/// Node is not asked: it sends no `User-Agent`, answers no challenge, and may want the other next hop.
+/// Opens a tunnel through the HTTPS next hop early, to pass on a request for credentials before the client's CONNECT is
+/// accepted. Skipped for Node, which sends no `User-Agent`, answers no challenge, and may need the other next hop.
 async fn await_challenge(destination: &dyn Destination, mut head: request::Parts) -> Result<Option<Tunnel>, Refusal> {
     if !destination.is_proxy() || !head.headers.contains_key(header::USER_AGENT) {
         return Ok(None);
@@ -166,7 +166,7 @@ async fn pass_by_content(
 struct Tunnel {
     stream: Stream,
     lease: Lease,
-    /// What has arrived with the next hop's response.
+    /// The tunnel's first bytes, which arrived together with the next hop's response.
     early: Bytes,
 }
 
