@@ -15,10 +15,10 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 pub(super) const SERVICE: &str = "direct";
-/// The address of every instance. In an SRV record, it stands for the shared node.
+/// The IP address that all instances share. An SRV target with it belongs to the catalog's shared node.
 pub(super) const ADDRESS: [u8; 4] = [10, 77, 0, 1];
 pub(super) const TTL: u64 = 5 * SECOND;
-/// Also the time after which the balancer tries another server.
+/// The time between two requests of an application, in ns. Each request goes to the next server.
 const INTERVAL: u64 = SECOND;
 const COUNT: usize = 3;
 
@@ -32,7 +32,7 @@ struct Request {
 
 struct Application {
     id: String,
-    /// No other running application has it, since all have the same address.
+    /// The application's port. It is unique among the running ones, since all have the same address.
     port: u16,
     is_registered: bool,
     next_step: u64,
@@ -55,7 +55,7 @@ pub(super) struct Applications {
     rng: Rng,
 }
 
-/// The instances on the shared node, each with the status of its check.
+/// The instances on the shared node, which holds those without an agent, each with the status of its check.
 pub(super) fn in_catalog(store: &Store) -> impl Iterator<Item = (&Arc<Service>, Status)> {
     let status = |instance: &Service| store.shared_checks(&instance.id).iter().map(|check| check.status).max();
     store.services_of(SHARED_NODE).map(move |instance| (instance, status(instance).unwrap_or(Status::Passing)))
@@ -74,7 +74,7 @@ impl Applications {
         }
     }
 
-    /// The ports of those that run.
+    /// The ports of the running applications.
     pub(super) fn ports(&self) -> impl Iterator<Item = u16> {
         self.running.iter().map(|application| application.port)
     }
@@ -146,7 +146,7 @@ impl Applications {
         });
     }
 
-    /// An application registers again after 404, which follows a restore.
+    /// Records the responses that have arrived. After a 404, which follows a restore, an application registers again.
     fn take_responses(&mut self, now: u64) {
         for request in self.requests.extract_if(.., |request| Arc::strong_count(&request.status) == 1) {
             let Request { id, is_heartbeat, begun, status } = request;

@@ -55,7 +55,7 @@ impl World {
             drop(running);
         });
         self.run_until(2 * SECOND, |_| task.strong_count() == 0);
-        // The runtime drains the server port for as long.
+        // The real runtime also drains the server port for 50 ms.
         self.run(SECOND / 20);
         self.crash(node, false);
     }
@@ -75,7 +75,7 @@ impl World {
     }
 }
 
-/// What the tasks read from their machine.
+/// The files of a machine that its background tasks read.
 struct Files {
     peers: Vec<std::net::SocketAddr>,
     cache: Arc<Mutex<Option<CacheFiles>>>,

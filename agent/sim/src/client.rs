@@ -9,7 +9,7 @@ use lictor_api::call::{Call, Method, Params, Reply};
 use lictor_base::outcome;
 use serde_json::Value;
 
-/// A call as written by a client: `/v1/kv/a?raw`.
+/// Builds an HTTP request from a target such as `/v1/kv/a?raw`.
 pub fn call(method: Method, target: &str, body: &str) -> Call {
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     Call { body: Bytes::copy_from_slice(body.as_bytes()), ..Call::new(method, path, Params::parse(query)) }
@@ -52,7 +52,7 @@ impl World {
         self.operate(node, kind, call(Method::Get, &format!("/v1/kv/{key}{word}"), ""))
     }
 
-    /// A blocking read.
+    /// Sends a blocking read of a key, and returns its number in the history.
     pub fn wait(&mut self, node: usize, key: &str, index: u64, wait_ms: u64) -> usize {
         let kind = OpKind::Wait { key: key.to_owned(), index, wait_ms };
         self.operate(node, kind, call(Method::Get, &format!("/v1/kv/{key}?index={index}&wait={wait_ms}ms"), ""))
@@ -88,7 +88,7 @@ impl World {
         op.reply = Some(reply);
     }
 
-    /// The agent died before it answered.
+    /// Records an operation's outcome as unknown, because its agent died or its client gave up.
     pub(super) fn record_lost_response(&mut self, number: usize) {
         let op = &mut self.history[number];
         op.ended.get_or_insert((self.now, OpResult::Unknown));

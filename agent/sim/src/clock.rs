@@ -2,26 +2,26 @@
 
 use lictor_base::time::Instant;
 
-/// Parts per billion.
+/// The rate of an exact clock, in parts per billion.
 const WHOLE: i128 = 1_000_000_000;
 
 /// A simulated clock.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
-    /// What it shows at the world's time 0, in ns.
+    /// The clock's reading at the world's time 0, in ns.
     pub start: u64,
-    /// How much faster than the world it runs, in parts per billion.
+    /// How much faster than the world's time the clock runs, in parts per billion.
     pub drift: i64,
 }
 
 impl Clock {
-    /// Sets it, as a boot or the pause of a virtual machine does.
+    /// Sets the clock to read `shown` at the world's time `global`, as a boot or a virtual machine's pause does.
     #[cfg(test)]
     pub(super) fn set(&mut self, global: u64, shown: Instant) {
         self.start = self.start.wrapping_add(shown.0).wrapping_sub(self.at(global).0);
     }
 
-    /// What it shows when the world's time is `global`.
+    /// The clock's reading at the world's time `global`.
     pub(crate) fn at(&self, global: u64) -> Instant {
         let shown =
             i128::from(self.start.cast_signed()) + i128::from(global) * (WHOLE + i128::from(self.drift)) / WHOLE;

@@ -21,7 +21,7 @@ pub(super) const BALANCER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new
 /// The name by which the load balancer finds the servers that run.
 pub(super) const BACKENDS_NAME: &str = "backends.test";
 
-/// A connection with the server at its end, or the attempt to open one. It is not idle while a request holds a reference.
+/// An open connection, as the server that it reaches, or a pending attempt. It is busy while a request holds a clone.
 pub(super) type Connection = Arc<OnceCell<Result<SocketAddr, RpcError>>>;
 
 fn server_of(connection: &Connection) -> Option<SocketAddr> {
@@ -60,7 +60,7 @@ impl Pool {
         });
     }
 
-    /// `is_selected` also gets the server at the end of the connection.
+    /// Closes the connections for which `is_selected` is true, given the key and the server actually reached.
     pub(super) fn close(&self, is_selected: impl Fn(ConnectionKey, SocketAddr) -> bool) {
         lock(&self.0).retain(|key, (connection, _)| {
             !connection.initialized() || !is_selected(*key, server_of(connection).unwrap_or(key.server))
@@ -85,7 +85,7 @@ impl Pool {
 }
 
 impl SimHost {
-    /// Waits until a connection is open, and returns it with its server. One to another datacenter needs no handshake here.
+    /// Waits for an open connection, and returns it with its server. Those to other datacenters skip the handshake.
     pub(super) async fn connect(&self, to: ConnectionKey) -> Result<(SocketAddr, Connection), RpcError> {
         if to.kind.is_remote() {
             return Ok((to.server, Connection::default()));

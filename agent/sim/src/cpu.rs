@@ -9,22 +9,22 @@ use lictor_core::effect::Effect;
 use lictor_core::event::{Event, Lane};
 use std::collections::VecDeque;
 
-/// Receiving or sending one message, in ns. A request with its response was measured at 0.06 ms. That a refused request
-/// costs half of that is an assumption.
+/// The CPU time to receive or send one message, in ns. A request with its response was measured at 0.06 ms. It is
+/// assumed that a refused request costs half of that.
 pub(super) const MESSAGE: u64 = 30_000;
-/// A TLS handshake, as measured.
+/// The CPU time of a TLS handshake, in ns, as measured.
 const HANDSHAKE: u64 = 1_900_000;
-/// One member in a list that is built or merged, as measured, and its size in bytes.
+/// The measured CPU time for each member in a gossip list that is built or merged, in ns; and its size in bytes.
 pub(super) const MEMBER: u64 = 1_300;
 const MEMBER_SIZE: u64 = 240;
-/// The timers and pings of a connection, each second. An upper bound: an idle agent was measured at a third of it.
+/// The CPU time per second for a connection's timers and pings, in ns. An idle agent was measured at a third of it.
 const CONNECTION: u64 = 90_000;
-/// Polling a task, apart from its messages. An assumption.
+/// The CPU time to poll a task, apart from its messages, in ns. This is an assumption.
 const POLL: u64 = 1_000;
 /// How often the time for connections is charged.
 const UPKEEP_INTERVAL: u64 = 10 * MS;
 
-/// The core of one process.
+/// The simulated CPU core of one server, with its queue of work.
 #[derive(Default)]
 pub(super) struct Cpu {
     queue: VecDeque<Job>,
@@ -33,7 +33,7 @@ pub(super) struct Cpu {
     is_running: bool,
     /// Open connections, as last counted.
     connections: u64,
-    /// All time that was charged.
+    /// The total CPU time that was charged, in ns.
     pub(super) used: u64,
 }
 
@@ -43,15 +43,15 @@ struct Job {
     event: SimEvent,
 }
 
-/// How a world charges time, and what it has seen.
+/// The settings with which a world charges servers for CPU time, and the resulting statistics.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Costs {
-    /// The time that is charged, as a percentage of the measured unit costs.
+    /// The factor by which the measured CPU costs are scaled, in percent.
     pub(super) percent: u64,
     /// The percentage of each server's time that goes to work outside the simulation.
     pub(super) other_load: u64,
     pub(super) handshakes: u64,
-    /// The longest time that anything has waited in a queue.
+    /// The longest time that an event has waited for a CPU, in ns.
     pub(super) delay_max: u64,
 }
 
@@ -63,7 +63,7 @@ const fn gossip_cost(size: usize) -> u64 {
     MESSAGE + size as u64 * MEMBER / MEMBER_SIZE
 }
 
-/// `None` for an event that does not pass the queue.
+/// The CPU time of an event, in ns. `None` for one that bypasses the CPU's queue.
 fn cost(event: &SimEvent) -> Option<u64> {
     match event {
         SimEvent::Request { .. } | SimEvent::Response { .. } | SimEvent::Frame { .. } => Some(MESSAGE),
@@ -86,7 +86,7 @@ impl World {
         self.is_charged(node).then(|| self.process_mut(node)).flatten().map(|process| &mut process.cpu)
     }
 
-    /// Uses up time, which delays all that waits in the queue.
+    /// Charges a server `cost` ns of CPU time, which delays all events in its queue.
     pub(super) fn charge(&mut self, node: usize, cost: u64) {
         if let Some(costs) = self.costs {
             self.occupy(node, cost * costs.percent / 100);
@@ -144,13 +144,13 @@ impl World {
         }
     }
 
-    /// How long the oldest job has waited.
+    /// How long the oldest event in a server's CPU queue has waited, in ns.
     pub(super) fn queue_delay(&self, node: usize) -> u64 {
         let oldest = self.nodes.get(node).and_then(|node| node.process.as_ref()?.cpu.queue.front());
         oldest.map_or(0, |job| self.now - job.since)
     }
 
-    /// Charges for the open connections and the other load, from now on.
+    /// Charges a server for its open connections and outside load, and schedules the next such charge.
     pub(super) fn charge_upkeep(&mut self, node: usize) {
         let connections = self.now.is_multiple_of(SECOND).then(|| self.connections_to(node));
         let Some(cpu) = self.cpu(node) else { return };

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 
 pub(super) const SERVICE: &str = "app";
-/// Maximum time from one step to the next, if the first has its response by then.
+/// Maximum time between two steps of a deploy, in ns, unless the first still waits for its response.
 const INTERVAL_MAX: u64 = 600 * MS;
 
 /// The deploys at one agent.
@@ -48,7 +48,7 @@ impl Deployer {
         })
     }
 
-    /// The path below `/v1/agent/` and the body. They follow from the agent's state alone, since a crash may undo a step.
+    /// The next step's path below `/v1/agent/`, and body. Derived from the agent's state, as a crash may undo a step.
     fn next_request(&mut self, local: &LocalView) -> (String, String) {
         let ids = local.services.values().filter(|service| *service.name == *SERVICE).map(|service| &*service.id);
         let (serving, idle): (Vec<&str>, Vec<&str>) = ids.partition(|id| is_available_locally(local, id));

@@ -35,22 +35,22 @@ use std::time::Duration;
 pub(super) const SERVICES: [(&str, usize); 5] =
     [("web", 1), ("extra", 0), (revocation::SERVICE, 2), (deploys::SERVICE, 1), (applications::SERVICE, 1)];
 const INTERVAL: u64 = 50 * MS;
-/// In this many probes, only two may look up the targets of a current answer.
+/// Only two in this many DNS probes also resolve the SRV targets of an up-to-date answer.
 const TARGETS_EVERY: usize = 16;
 const TEMPORARY_TOKENS: usize = 3;
 
-/// A request of the workload.
+/// A DNS lookup or a token's request that the workload has sent to an agent, with its result.
 #[derive(Debug)]
 pub(super) struct Probe {
     pub(super) node: usize,
     pub(super) node_name: String,
-    /// The process that got it.
+    /// The `Node::life` of the process that received the request.
     pub(super) life: u64,
     pub(super) begun: u64,
-    /// Whether the agent could then answer from what it knew. A server must have caught up, and `down_policy` allow it.
+    /// Whether the agent could answer without a leader: a server once caught up, a client if `down_policy` allows.
     pub(super) has_fallback: bool,
     pub(super) ended: Option<(u64, ProbeResult)>,
-    /// The agent's conditions when it ended.
+    /// The agent's conditions when the request ended.
     pub(super) conditions: Conditions,
 }
 
@@ -79,7 +79,7 @@ pub(super) struct Conditions {
     pub(super) faultless: Option<u64>,
 }
 
-/// A time for which an agent and the catalog disagreed about an instance without a fault.
+/// A period without faults in which an agent and the catalog disagreed about an instance.
 #[derive(Debug, Default)]
 pub(super) struct Difference {
     pub(super) node: usize,
@@ -88,11 +88,11 @@ pub(super) struct Difference {
     pub(super) duration: u64,
 }
 
-/// The differences of one kind.
+/// Tracks one kind of disagreement between agents and the catalog, and remembers the longest.
 #[derive(Default)]
 pub(super) struct Differences {
     pub(super) longest: Difference,
-    /// Since when each of the present ones has lasted, by node and instance.
+    /// When each current disagreement began, by node and instance.
     since: BTreeMap<(usize, String), u64>,
 }
 
@@ -113,24 +113,24 @@ impl Differences {
 pub(super) struct Discovery {
     /// Each published catalog, and when it was first published.
     pub(super) states: BTreeMap<Index, (u64, Store)>,
-    /// When a leader first published each. One with a slow disk trails its followers.
+    /// When a leader first published each index. A leader with a slow disk does so after its followers.
     acknowledgements: BTreeMap<Index, u64>,
     pub(super) probes: Vec<Probe>,
     pub(super) watchers: Watchers,
     pub(super) deployers: Vec<Deployer>,
     pub(super) applications: Option<Applications>,
     pub(super) revocation: Option<Revocation>,
-    /// The token that a held fault has revoked.
+    /// The token that is revoked by the fault of the run's last phase (`held`), if any.
     pub(super) revoked: Option<RevokedToken>,
     /// Instances that only their agent has, or that are available only there.
     pub(super) missing: Differences,
     /// Instances that the catalog serves, although their agent has taken them out.
     pub(super) withdrawn: Differences,
-    /// Instances of the shared node whose status is wrong.
+    /// Instances without an agent whose status in the catalog is wrong.
     pub(super) misjudged: Differences,
     conditions: BTreeMap<(usize, u64), Conditions>,
     last_restore: Option<u64>,
-    /// No operator has asked for a whole restore.
+    /// Whether the run's restores replace only data, and keep the current tokens and sessions.
     pub(super) restores_only_data: bool,
     /// The states that servers have saved for undoing a restore.
     pub(super) former_data: Arc<Mutex<Vec<Store>>>,
@@ -187,7 +187,7 @@ impl Discovery {
         self.restores_only_data || last.is_some_and(|(_, (_, store))| store.last_restore().is_some())
     }
 
-    /// What `read` returns for the catalog over time, in order.
+    /// The successive values that `read` returns for the catalog's states, each with its period, oldest first.
     pub(super) fn timeline<T: PartialEq>(&self, read: impl Fn(&Store) -> T) -> Vec<Period<T>> {
         let mut periods: Vec<Period<T>> = Vec::new();
         let mut replaced = u64::MAX;
@@ -292,7 +292,7 @@ impl World {
         };
         let max_age = Staleness::of(&config.dns_config).max_age();
         let Some(number) = self.begin_probe(node) else { return };
-        // Other client agents must meet an outage without having looked up any target.
+        // Only some agents resolve targets, so that the others meet an outage with none in their cache.
         let follows_targets = node <= self.setup.servers && number % TARGETS_EVERY < 2;
         self.spawn(node, Origin::Own, async move |host| {
             let name = format!("{service}.service.consul.");
@@ -384,10 +384,10 @@ impl World {
             let reaches_leader = since(connected && chooses_server && self.trusts(leader, at), before.reaches_leader);
             // After a start, a server may have to be added and sent a snapshot.
             let starting = node.server && self.process(at).is_some_and(|process| !process.view.caught_up);
-            // A server that leaves gets no more entries, and keeps its subscribers until it exits.
+            // A leaving server gets no more entries, but keeps its subscribers until it exits, so their data is stale.
             let is_home_leaving =
                 self.subscribed_server(at).is_some_and(|home| !self.nodes[home].wanted && self.process(home).is_some());
-            // Its certificate is bound to that token.
+            // An agent whose token is revoked also loses its certificate, which is bound to the token.
             let is_revoked = self.discovery.revoked.as_ref().is_some_and(|revoked| revoked.token == Token::Agent(at));
             let is_settled = !starting && !is_revoked && !is_home_leaving && self.sees(leader, at);
             let faultless = since(connected && is_faultless && is_settled, before.faultless);

@@ -36,13 +36,13 @@ struct Image {
     /// For each segment that was created or removed since the last sync of the directory, the file that a crash may
     /// bring back.
     unsynced_names: BTreeMap<u64, Option<File>>,
-    /// Rises with each crash; processes that mounted the disk before get only errors.
+    /// A generation number that rises with each crash. Processes that mounted the disk earlier get only errors.
     life: u64,
     /// Number of further calls until the power fails.
     calls_left: Option<u64>,
-    /// What happens to the disk then instead.
+    /// The free space that the disk has once `calls_left` reaches 0. If it is set, the power does not fail.
     next_space: Option<Space>,
-    /// The call that fails then still writes half of its sectors.
+    /// Whether the write that is interrupted when `calls_left` reaches 0 still writes half of its sectors.
     tears_write: bool,
     space: Space,
     sync_fails: bool,
@@ -79,7 +79,7 @@ pub struct ByteDisk(Arc<Mutex<Image>>);
 pub struct MountedFile {
     disk: ByteDisk,
     life: u64,
-    /// `None`: the database.
+    /// The number of the log segment, or `None` for the database file.
     segment: Option<u64>,
 }
 
@@ -106,7 +106,7 @@ impl ByteDisk {
         self.image().space = if full { Space::Full } else { Space::Free };
     }
 
-    /// Fills the disk, but leaves its files the space that they have.
+    /// Fills the disk, so that its files cannot grow but can still be overwritten.
     pub(crate) fn exhaust(&self) {
         self.image().space = Space::Exhausted;
     }
@@ -136,8 +136,8 @@ impl ByteDisk {
         image.next_space = None;
     }
 
-    /// After this number of further calls, and in the middle of a large write, the disk has only `space` left. `None`: all
-    /// calls fail, so that the process ends.
+    /// Interrupts the disk after `calls` further calls, in the middle of a write. From then on it has only `space`;
+    /// with `None`, all calls fail, so that the process ends.
     #[cfg(test)]
     pub(crate) fn interrupt(&self, calls: u64, space: Option<Space>) {
         let mut image = self.image();
@@ -191,7 +191,7 @@ impl ByteDisk {
         files.get_mut(chosen).map_or(0, |file| file.rot(rng))
     }
 
-    /// Damages the end of what the newest segment holds: flips one bit there, or cuts off this many bytes.
+    /// Damages the end of the newest log segment: cuts off `cut` bytes, or with `None` flips one bit.
     pub fn damage_log_end(&self, cut: Option<usize>) {
         let mut image = self.image();
         let Some(file) = image.segments.values_mut().next_back() else { return };
@@ -285,7 +285,7 @@ impl StorageBackend for MountedFile {
     fn sync_data(&self) -> Result<(), BackendError> {
         let mut image = self.image()?;
         if let Err(error) = image.begin_sync() {
-            // Only segments are written again when the store is opened.
+            // Drop unsynced writes only for segments, since only they are written again when the store is opened.
             if self.segment.is_some() {
                 image.file(self.segment)?.forget_writes();
             }
@@ -334,7 +334,7 @@ impl Directory for MountedDirectory {
         }
         image.segments.insert(number, File::default());
         drop(image);
-        // The sync of the directory is a call of its own.
+        // The sync of the directory counts as a separate call, so the power can fail just before it.
         let mut image = self.0.image()?;
         image.begin_sync()?;
         image.unsynced_names.clear();

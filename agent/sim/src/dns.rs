@@ -26,15 +26,15 @@ struct CacheSource {
     basis: Mutex<Basis>,
 }
 
-/// The rows that a response was made from.
+/// How current the data was from which a DNS response was built.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Basis {
     /// A state that a leader has confirmed lately.
     #[default]
     Current,
-    /// The same with the agent's own registrations as they are now, since it lacks a withdrawal.
+    /// A current state, with the agent's own registrations applied, since the state lacks one of their removals.
     Corrected,
-    /// An older one, with the agent's own registrations as they are now.
+    /// An outdated state, with the agent's own current registrations applied.
     Stale,
     /// Only the agent's own instances.
     Incomplete,
@@ -131,7 +131,7 @@ fn node_of(target: &Name) -> String {
     if is_application { SHARED_NODE.to_owned() } else { label.into_owned() }
 }
 
-/// A target of `first` that does not resolve, although the next response for `name` has it too.
+/// An SRV target in `first` that has no A record, although the next response for `name` still lists it.
 pub(super) async fn unresolved_target(
     host: Arc<SimHost>,
     name: &str,

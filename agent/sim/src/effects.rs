@@ -30,12 +30,12 @@ use lictor_local::{Credential, SyncTicket, Ticket as RecordTicket, Write as Reco
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// As `runtime/src/storage/disk.rs`.
+/// The delay before a write to a full disk is retried, in ns, as in `runtime/src/storage/disk.rs`.
 const DISK_FULL_BACKOFF: u64 = SECOND;
 const BATCHES_MAX: usize = 256;
-/// As `runtime/src/net/gossip.rs`.
+/// The timeout of a gossip request over TCP, in ns, as in `runtime/src/net/gossip.rs`.
 const DIAL_TIMEOUT: u64 = 5 * SECOND;
-/// As `runtime/src/rpc/client.rs`.
+/// The delay before an unreachable consensus peer is tried again, in ns, as in `runtime/src/rpc/client.rs`.
 const PEER_BACKOFF: u64 = 100 * MS;
 
 /// Writes all waiting jobs in one transaction.
@@ -50,7 +50,7 @@ pub(super) fn write(process: &mut Process) -> Option<Result<(), WriteError>> {
     // One step of compaction between two batches, as on a busy server.
     match storage.go_on() {
         Ok(_) => {}
-        // The batch itself is stored.
+        // Only the compaction has failed; the batch itself is stored.
         Err(WriteError::Full(_)) => process.storage = None,
         Err(error) => return Some(Err(error)),
     }
@@ -421,7 +421,7 @@ impl World {
         }
     }
 
-    /// The hub first: a client that has seen the new view must find the hub at least as new.
+    /// Publishes a server's new state. The hub gets it first, so that it is never older than what a client has seen.
     fn publish(&mut self, node: usize, view: Arc<View>, touched: Touched) {
         self.send_to_hub(node, Message::Published(Arc::clone(&view), touched));
         self.discovery.published(self.now, &view);
@@ -451,7 +451,7 @@ impl World {
     }
 
     fn publish_local(&mut self, node: usize, local: Arc<LocalView>) {
-        // With a roster, client agents do not restart, and choosing their peers would take much of a run's time.
+        // When `Roster` replaces gossip, client agents never restart, so skip the costly choice of their peers.
         let remembers = self.roster.is_none() || self.nodes[node].server;
         let peers = if remembers { join::peers(&local.members, self.nodes[node].id) } else { Vec::new() };
         if !peers.is_empty() {

@@ -1,4 +1,5 @@
-//! Machines of a group. They save no settings, so each start presents the invitation as if the last response had been lost.
+//! Machines that enrol with a group's invitation. They save no settings, so each start presents the invitation again,
+//! as if the last response had been lost.
 
 use super::host::{SimHost, decoded};
 use super::rpc::{CONNECT_TIMEOUT, Request};
@@ -26,7 +27,7 @@ impl AgentInvitation for SimHost {
         self.facts().config.auto_config.introduction.is_some()
     }
 
-    /// Simulated machines start with the gossip key, and so know the servers.
+    /// Returns none: simulated machines start with the gossip key, and find the servers by gossip.
     async fn servers(&self) -> Vec<SocketAddr> {
         Vec::new()
     }
@@ -63,6 +64,6 @@ impl RefreshClient for SimHost {
         decoded(&response.body?)
     }
 
-    /// Simulated servers have no certificates.
+    /// Does nothing, since simulated servers have no certificates.
     fn trust(&self, _: Vec<Vec<u8>>) {}
 }

@@ -25,7 +25,7 @@ use std::sync::{Arc, Mutex};
 /// The delay that a message gains between two datacenters, in ns.
 const DISTANCE: u64 = 40 * MS;
 
-/// Size from which a message waits behind other large ones, as in `runtime/src/limits/pacing.rs`.
+/// The size, in bytes, from which a message waits behind other large ones, as in `runtime/src/limits/pacing.rs`.
 const LARGE: usize = 16 << 10;
 
 /// The links between datacenters.
@@ -161,7 +161,7 @@ impl World {
         self.net.way(&mut self.rng) + if is_far { DISTANCE } else { 0 }
     }
 
-    /// As `runtime/src/serve/wan.rs`. The servers of a secondary have those of the primary in `retry_join_wan`.
+    /// Starts a server's WAN join, as `runtime/src/serve/wan.rs` does. Secondaries join the primary's servers.
     pub(super) fn start_wan_tasks(&mut self, node: usize) {
         let Some(process) = self.process(node).filter(|_| self.nodes[node].server) else { return };
         let Some(datacenter) = self.nodes[node].datacenter else { return };
@@ -199,5 +199,5 @@ impl World {
     }
 }
 
-/// Marks the numbers of the WAN pool's dials while they are in the network.
+/// The bit that marks the ID of a gossip request as belonging to the WAN pool while it is in the network.
 pub(super) const WAN_DIAL: u64 = 1 << 63;

@@ -99,7 +99,7 @@ pub struct Op {
     pub reply: Option<Reply>,
 }
 
-/// An observation of a node.
+/// An `Observation`, with the node and the time at which it was made.
 #[derive(Clone, Debug)]
 pub struct Seen {
     pub at: u64,

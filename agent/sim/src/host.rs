@@ -62,7 +62,7 @@ pub(super) enum TaskResponse {
 
 /// The simulated host of one process.
 pub(super) struct SimHost {
-    /// The endpoints as this machine reaches them, if it is a monitor.
+    /// The network and its check targets as this machine sees them, for checks that it runs as a monitor.
     pub(super) network_view: Mutex<crate::net::Net>,
     facts: Arc<Facts>,
     token_resolver: TokenResolver,
@@ -75,11 +75,11 @@ pub(super) struct SimHost {
     pub(super) port_fault: Mutex<PortFault>,
     /// The kind of connection on which this host's requests and frames are lost without an error.
     pub(super) silent_connections: Mutex<Option<ConnectionKind>>,
-    /// Each open subscription has a clone.
+    /// Counts the open subscriptions: each holds a clone.
     pub(super) subscriptions: Arc<()>,
     /// Whether its machine reaches others from another address than the one that it advertises.
     pub(super) has_lost_address: AtomicBool,
-    /// Set in worlds that charge time.
+    /// Whether the world charges servers for CPU time.
     pub(super) is_charged: AtomicBool,
     poll_state: Mutex<PollState>,
 }
@@ -211,7 +211,7 @@ impl SimHost {
         }
     }
 
-    /// Sends a request on an open connection. One to the load balancer has a new connection.
+    /// Sends a request without the connection pool. Each one to the load balancer may reach another server.
     pub(super) async fn send(
         &self,
         to: SocketAddr,
@@ -279,7 +279,7 @@ impl Clock for SimHost {
     }
 
     async fn yield_now(&self) {
-        // The end of a pause wakes the task behind all that is in the queue. Without costs, nothing is.
+        // A pause of zero puts the task at the back of the CPU's queue, which exists only if time is charged.
         if self.is_charged.load(Ordering::Relaxed) {
             self.submit(TaskRequest::Pause(Duration::ZERO)).await;
         }
@@ -337,7 +337,7 @@ impl Transport for SimHost {
             return Err(RpcError::Lost);
         }
         let result = self.send(server, Request::Unary { path, body }, timeout).await;
-        // The end of a subscription removes its connection. A new one beside it could lead to another server.
+        // Keep a subscription's connection to the load balancer until it ends: a new one could reach another server.
         let has_subscription = to == ConnectionKey { server: BALANCER, kind: ConnectionKind::Shared }
             && Arc::strong_count(&self.subscriptions) > 1;
         if result == Err(RpcError::NotSent) && !has_subscription {
@@ -381,7 +381,7 @@ impl Machine for SimHost {
     }
 
     fn generate_key(&self) -> Result<Key, impl std::fmt::Display> {
-        // The form of an uncompressed point.
+        // A dummy public key, in the form of an uncompressed elliptic curve point.
         Ok::<_, std::convert::Infallible>(Key { public: vec![4; 65], private: tls::KEY.to_vec() })
     }
 

@@ -1,4 +1,5 @@
-//! The hub's thread: messages reach it in order, after a short delay (`runtime/src/driver/hub.rs`).
+//! The thread of the hub, which serves blocking reads. Messages reach it in order, after a short delay
+//! (`runtime/src/driver/hub.rs`).
 
 use super::bug;
 use super::host::TaskResponse;
@@ -17,7 +18,7 @@ pub(super) enum Message {
     Evaluated(Box<Evaluated>),
 }
 
-/// Simulated catalogs are small, so half of the processes treat every non-empty result as large, to cover that path.
+/// The hub's size thresholds. Half of the processes treat every non-empty result as large, to cover that path.
 pub(super) const fn thresholds(coin: u8) -> Thresholds {
     if coin.is_multiple_of(2) { Thresholds::DEFAULT } else { Thresholds { large: 1, block_rows: 1 } }
 }

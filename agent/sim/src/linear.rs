@@ -20,7 +20,7 @@ use std::fmt;
 
 /// Maximum number of configurations examined for one key before the search is given up.
 const EXAMINED_MAX: usize = 3_000_000;
-/// Maximum number of pending operations of one key: the bits of a configuration.
+/// Maximum number of concurrent operations on one key. Each needs a bit in `Configuration::done`.
 const PENDING_MAX: usize = u128::BITS as usize;
 /// Maximum number of operations in the report of a violation.
 const SHOWN_MAX: usize = 24;
@@ -153,7 +153,7 @@ enum Precondition {
 struct Step {
     at: usize,
     begun: u64,
-    /// `None`: it may never happen.
+    /// When the step ended. `None` if its outcome is unknown, so that it may never take effect.
     ended: Option<u64>,
     precondition: Precondition,
     written_value: Option<Value>,
@@ -188,7 +188,7 @@ impl Configuration {
     }
 }
 
-/// For each kind of uncertain step, how many were assumed to have happened. The fewer, the more can still be explained.
+/// For each kind of step with an unknown outcome, how many are assumed to have happened. Fewer leave more options.
 type Spent = Vec<u16>;
 
 /// The possible configurations, without those that another one makes redundant.
@@ -354,8 +354,8 @@ impl<'a> Register<'a> {
         Violation::GaveUp { key, at: step.at, configurations: self.examined }
     }
 
-    /// The operations since the last write of the expected value or of a possible value, and the one that wrote the
-    /// expected value.
+    /// The operations to show for a violation: those since the last write of the expected value or of a possible value,
+    /// and the one that wrote the expected value.
     fn window(&self, step: Step, held: &BTreeSet<Value>) -> Window {
         let expected = match step.precondition {
             Precondition::Is(value) | Precondition::Not(value) => Some(value),
@@ -410,7 +410,7 @@ fn number_values<'a>(history: &'a [Operation], positions: &[usize]) -> Result<BT
     Ok(numbers)
 }
 
-/// `None` for a read without a response, which gives no information.
+/// Converts an operation to a step of the search. `None` for a read without a response, which gives no information.
 fn step(at: usize, operation: &Operation, number: impl Fn(&Option<String>) -> Value) -> Option<Step> {
     let written = |value: &String| Some(number(&Some(value.clone())));
     let mut ended = operation.ended;

@@ -31,8 +31,8 @@ pub struct Election {
     pub epoch: u64,
     /// The newest position that was committed in an earlier epoch.
     pub agreed: Option<Position>,
-    /// `None` if it holds nothing there. Everything covered by its snapshot counts as held, since it was committed
-    /// before it was compacted.
+    /// The server's own log position at the index of `agreed`; `None` if it has none. Its snapshot counts too, since
+    /// entries are committed before they are compacted.
     pub held: Option<Position>,
 }
 
@@ -42,7 +42,7 @@ pub struct CommittedCommand {
     pub index: u64,
     /// When the first server was seen to have applied it.
     pub at: u64,
-    /// Log time.
+    /// The timestamp in the log entry, in ms.
     pub time_ms: u64,
     pub command: Command,
 }
@@ -81,7 +81,7 @@ pub struct Logs {
 const ORIGIN: Position = Position { index: 0, term: 0, chain: 0xcbf2_9ce4_8422_2325 };
 
 impl Logs {
-    /// A server starts with the content of its disk.
+    /// Records the log that a starting server has found on its disk.
     pub(super) fn recovered(&mut self, node: usize, snapshot: Option<u64>, records: &[(u64, Bytes)]) {
         let base = snapshot.map_or(Some(ORIGIN), |index| self.base(index));
         self.by_node.insert(node, Log { base, records: BTreeMap::new() });
@@ -115,8 +115,8 @@ impl Logs {
                 let agreed = self.agreed.get(&snapshot.index.0).copied();
                 let log = self.by_node.entry(node).or_default();
                 log.base = log.position(snapshot.index.0).or(agreed);
-                // The compacted records are removed only after they were seen as applied: they are applied before the
-                // view is published.
+                // Keep the compacted records for now. A compaction can precede the publication of the applied index,
+                // and `applied_up_to` must still record them; it then removes them.
             }
             Write::Vote { .. }
             | Write::Promise(_)
@@ -142,7 +142,7 @@ impl Logs {
         }
     }
 
-    /// A server's view shows that it has applied everything up to `applied`.
+    /// Records that a server has applied the entries after `from`, up to and including `applied`.
     fn applied_up_to(&mut self, node: usize, from: u64, applied: u64, now: u64) {
         let Some(log) = self.by_node.get_mut(&node).filter(|_| from < applied) else { return };
         for (position, record) in log.records.range(from + 1..=applied).map(|(_, held)| held) {

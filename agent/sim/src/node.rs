@@ -41,7 +41,7 @@ pub(super) const RPC_PORT: u16 = 8300;
 pub(super) const WAN_PORT: u16 = 8302;
 /// The wall clock at the world's time 0, in ms.
 const EPOCH_MS: u64 = 1_700_000_000_000;
-/// As `runtime/src/assemble/`.
+/// The size of the log store's cache, in bytes, as in `runtime/src/assemble/`.
 const STORE_CACHE: usize = 1 << 20;
 
 /// The configuration that all nodes share. It is parsed once, since that takes longer than starting a node.
@@ -69,10 +69,10 @@ pub struct Node {
     /// Stored records of local state, by name.
     pub records: BTreeMap<String, Vec<u8>>,
     pub starts: u64,
-    /// Members that the last process stored.
+    /// The gossip addresses that the last process saved, to rejoin after a restart.
     pub peers: Vec<SocketAddr>,
     pub clock: Clock,
-    /// Rises with each start and end, so that events for an earlier process do not reach a later one.
+    /// The process generation. It rises with each start and end, so that no event reaches a later process.
     pub life: u64,
     /// Until this time the process is paused: it does nothing, but loses nothing.
     pub paused_until: u64,
@@ -87,7 +87,7 @@ pub struct Node {
     pub(super) is_behind_balancer: bool,
     /// The times at which it has lost power.
     pub(super) boots: Vec<u64>,
-    /// The file with the number of the boot in which its agent has last run.
+    /// A simulated file: the number of the machine's boot in which the agent last ran.
     pub(super) boot_file: Arc<Mutex<Option<usize>>>,
     /// The services in its configuration files, beside those that all nodes have.
     pub(super) services: Vec<lictor_local::ServiceSpec>,
@@ -97,22 +97,22 @@ pub struct Node {
     pub(super) primary: usize,
     /// As `peers`, in other datacenters.
     pub(super) wan_peers: Vec<lictor_gossip::Member>,
-    /// How far its wall clock is ahead.
+    /// How far the node's wall clock is ahead, in ms.
     pub(super) date_error_ms: i64,
     pub(super) reconnect_timeout: Duration,
     /// The invitation of the node's group, if the node has no tokens of its own.
     pub(super) invitation: Option<lictor_catalog::model::Secret>,
     /// The keys in the node's keyring file. Empty without encryption.
     pub(super) gossip_keys: Vec<lictor_gossip::Key>,
-    /// The cluster of `peers`.
+    /// The identity of the cluster that `peers` belong to.
     pub(super) lineage: Option<Lineage>,
-    /// Stored with `peers`.
+    /// The servers and clusters that the agent has known. They are saved together with `peers`.
     pub(super) history: ClusterHistory,
-    /// The feature level at which it holds the cluster, persisted across starts.
+    /// The feature level above which this server keeps the cluster from upgrading. It is persisted across starts.
     pub(super) hold: Option<u32>,
-    /// The feature level that it announces, if it stands for an earlier release.
+    /// The feature level that the node announces, if it simulates an earlier release.
     pub(super) level: Option<u32>,
-    /// Names in `World::hosts`, and addresses. `None`: the addresses of the other servers at its start.
+    /// The node's `retry_join`: addresses, or names in `World::hosts`. `None` lists the other servers at each start.
     pub(super) retry_join: Option<Vec<String>>,
     /// The times of its `retry_join` attempts.
     pub(super) join_rounds: Vec<u64>,
@@ -135,7 +135,7 @@ pub struct Process {
     pub(super) writing: Vec<Job>,
     pub(super) inbox: [VecDeque<Event>; LANES],
     pub(super) turn_at: Option<u64>,
-    /// Dials of other nodes that gossip has not answered yet: node, life and number.
+    /// The unanswered gossip requests over TCP, each with its sender's node and `life`, and its ID.
     pub(super) dials: BTreeMap<Ticket, (usize, u64, u64)>,
     pub(super) host: Arc<SimHost>,
     pub(super) tasks: BTreeMap<u64, Task>,

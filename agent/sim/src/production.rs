@@ -20,13 +20,13 @@ pub(super) enum Token {
     Management,
     Servers,
     Dns,
-    /// Expires after a minute.
+    /// A token that expires after a minute.
     Expiring,
     /// The token of the client agent with this number.
     Agent(usize),
     /// The token of the service at this position in [`SERVICES`].
     Service(usize),
-    /// Created and deleted during the run.
+    /// One of the tokens that the workload creates and deletes during the run.
     Temporary(usize),
 }
 
@@ -58,7 +58,7 @@ impl Token {
         Uuid::from_u64_pair(2 << 60, self.number())
     }
 
-    /// The body of a request that creates it with these fields.
+    /// The body of a request that creates this token with `fields`.
     pub(super) fn definition(self, mut fields: Value) -> String {
         fields["SecretID"] = self.secret().into();
         fields["AccessorID"] = self.accessor().to_string().into();

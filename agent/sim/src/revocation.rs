@@ -13,11 +13,11 @@ use std::collections::BTreeMap;
 
 pub(super) const SERVICE: &str = "db";
 
-/// The state of this workload.
+/// The state of the workload that revokes and repairs the token of `SERVICE`.
 pub(super) struct Revocation {
-    /// From this time on, it only repairs the token.
+    /// When the revocations end, in ns. From then on, the workload only repairs the token.
     end: u64,
-    /// For each node's name, the row's creation and the last restore when the catalog last had its instance.
+    /// For each node: its create index and the last restore, as they were when the catalog last listed its instance.
     listed: BTreeMap<String, (Index, Option<u64>)>,
     rng: Rng,
 }
@@ -44,7 +44,7 @@ impl Revocation {
 
 impl World {
     pub(super) fn tick_revocation(&mut self) {
-        // A held fault repairs its own token.
+        // Pause while the last phase's fault has revoked a token, which that phase repairs itself.
         if self.discovery.revoked.is_some() {
             return;
         }

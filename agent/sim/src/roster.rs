@@ -15,15 +15,15 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// How often the lists are updated. Each agent learns of a change within as long again.
+/// How often the member lists are updated, in ns. A change then takes up to this long to reach each agent.
 const INTERVAL: u64 = 500 * MS;
 /// A silent member becomes suspect after this time, and less than [`DETECTION_SPREAD`] seconds more.
 const DETECTION_MIN: u64 = SECOND;
 const DETECTION_SPREAD: u64 = 8;
-/// How long it is suspect before it counts as failed: the least that gossip allows.
+/// How long a member stays suspect before it counts as failed, in ns: the least that gossip allows.
 const SUSPICION: u64 = 3 * SECOND;
 
-/// The members as seen outside and inside of [`World::gossip_minority`].
+/// The member lists that replace gossip: one for the nodes outside [`World::gossip_minority`], one for those inside.
 #[derive(Default)]
 pub(super) struct Roster {
     sides: [Side; 2],
@@ -34,7 +34,7 @@ struct Side {
     /// By node: the member, and when it was last heard.
     known: BTreeMap<usize, (Member, u64)>,
     members: Arc<[Member]>,
-    /// The list for client agents, with the tags of servers only. Searching the others would take most of a run's time.
+    /// `members` without the tags of client agents, for those agents. Searching all tags would slow a run down.
     brief: Arc<[Member]>,
 }
 

@@ -22,11 +22,11 @@ use lictor_dispatch::port::{self, Endpoint, PeerConnection, PortError};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-/// As `runtime/src/rpc/client.rs`.
+/// The timeout for connecting to a server, in ns, as in `runtime/src/rpc/client.rs`.
 pub(super) const CONNECT_TIMEOUT: u64 = 1_500 * MS;
 /// The interval of pings on a connection, and their timeout.
 const KEEP_ALIVE: u64 = 3 * SECOND;
-/// Pause before TCP sends again.
+/// The delay before TCP retransmits, in ns.
 pub(super) const RESEND: u64 = 400 * MS;
 
 /// A request, encoded as on the network, or as a value.
@@ -45,7 +45,7 @@ pub(super) enum Request {
         machine: uuid::Uuid,
     },
     Refresh(RefreshRequest),
-    /// The first of two steps that open a connection.
+    /// The TLS handshake, which together with `Hello` opens a connection.
     Handshake,
     Hello,
 }
@@ -63,7 +63,7 @@ pub(super) struct Requester {
 pub(super) struct PortFault {
     /// Added to every response and heartbeat.
     pub(super) delay: Duration,
-    /// The response to all requests but probes, and its delay.
+    /// The error with which the port answers all requests but `RegistrationRequest`, and the delay before it.
     pub(super) refusal: Option<(RpcError, Duration)>,
     pub(super) drops_handshakes: bool,
 }
@@ -140,7 +140,7 @@ impl World {
     }
 
     pub(super) fn time_out(&mut self, node: usize, id: u64) {
-        // TCP sends nothing more without acknowledgements, so further requests must not arrive.
+        // If only the replies are lost, close the connections: TCP stops sending without acknowledgements.
         if let Some((to, _)) =
             self.peer(node, id).filter(|(to, _)| self.net.reaches(node, *to) && !self.net.reaches(*to, node))
         {
@@ -235,7 +235,7 @@ impl World {
             Request::Handshake if fault.drops_handshakes => {}
             Request::Handshake => {
                 let client = Some(&self.nodes[requester.node]).filter(|from| !from.server).map(|from| from.ip);
-                // The task is the server's own, since nothing tells it that the client has given up.
+                // The task belongs to the server, since a client that gives up does not cancel a handshake.
                 self.spawn(node, Origin::Own, async move |host| {
                     let is_admitted = match client {
                         Some(ip) => admission::handshake(&*host, ip).await.is_ok(),

@@ -24,9 +24,9 @@ const RECOVERY_MAX: u64 = 180 * SECOND;
 const RECOVERY_MIN: u64 = 35 * SECOND;
 /// Maximum time until a node that a fault has stopped is restarted, in ns.
 const RESTART_DELAY_MAX: u64 = 10 * SECOND;
-/// For how long tokens are still revoked after the other faults, in ns. Some invariants apply only without those.
+/// How long token revocations continue after the other faults, in ns, since some invariants apply only without faults.
 const REVOCATION_EXTENSION: u64 = 15 * SECOND;
-/// Maximum size of the log. It is small, so that servers that lag behind are sent a snapshot.
+/// Maximum size of the log, in bytes. It is small, so that servers that lag behind are sent a snapshot.
 const LOG_BYTES_MAX: usize = 8 << 10;
 /// Maximum time to install a snapshot, in ns: as long as for a large one on a busy disk.
 const INSTALL_TIME: u64 = 5 * SECOND;
@@ -63,7 +63,7 @@ impl Plan {
         let trailing_entries = if self.seed.is_multiple_of(2) { 0 } else { Config::default().trailing_entries };
         let consensus = Config { log_bytes_max: LOG_BYTES_MAX, trailing_entries, ..setup.consensus };
         let mut world = World::new(Setup { bug: self.bug, consensus, session_ttl_exact, ..setup });
-        // Half of the clusters that are large enough for a mass failure.
+        // Turn the brake on in half of the clusters that are large enough for a mass failure.
         world.mass_failure_brake = self.seed.is_multiple_of(20);
         // Three of eleven client agents have no gossip, and half of those are behind a load balancer.
         for (number, node) in (0..).zip(&mut world.nodes) {
@@ -115,7 +115,7 @@ pub struct Death {
 pub(super) struct Corruption {
     pub(super) node: usize,
     pub(super) since: u64,
-    /// When the operator emptied it, if that was necessary.
+    /// When the operator wiped the log store, if the server refused to start with the damage.
     pub(super) emptied: Option<u64>,
 }
 
@@ -139,7 +139,7 @@ pub struct Simulation {
     forced_to_leave: BTreeMap<String, u64>,
     /// Number of machines that moved to another address.
     pub(super) moves: u8,
-    /// Before the held fault, during it, and after its repair.
+    /// The agents' DNS answers and troubles before, during and after the fault of the last phase.
     pub(super) surveys: Vec<Survey>,
 }
 
@@ -350,7 +350,7 @@ impl Simulation {
             let unwanted = |name: &str| self.world.nodes.iter().any(|node| !node.wanted && node.name == name);
             let is_recent =
                 |name: &str| self.forced_to_leave.get(name).is_some_and(|at| self.world.now < at + 10 * SECOND);
-            // The node of a replaced machine must leave the catalog by itself.
+            // Do not force out a member whose address was reused: it must leave the catalog by itself.
             let is_replaced = |member: &Member| {
                 let has_address = |node: &Node| node.gossips && node.gossip_address() == member.address;
                 self.wanted().any(|(_, node)| has_address(node))

@@ -23,7 +23,7 @@ use std::time::Duration;
 #[derive(Default)]
 pub(super) struct Queue {
     frames: VecDeque<Result<Bytes, Failed>>,
-    /// How many of them have reached the receiver.
+    /// How many of `frames` have reached the receiver.
     arrived: usize,
     receiver: Option<Waker>,
 }
@@ -37,7 +37,7 @@ impl Queue {
 
 pub(super) type Pipe = Arc<Mutex<Queue>>;
 
-/// One entry for each frame that a process has written, until the world sends it.
+/// The frames that a process has written and the world has not sent yet, each as its destination and its pipe.
 pub(super) type Outbox = Arc<Mutex<Vec<(IpAddr, Pipe)>>>;
 
 #[derive(Clone, Default)]
@@ -65,9 +65,9 @@ pub(super) struct StreamEnd {
     outbox: Outbox,
     outgoing: Pipe,
     incoming: Pipe,
-    /// With the pool that must not use it again, if a new one may lead to another server.
+    /// The stream's connection. Behind a load balancer, also the pool from which it is removed when the stream ends.
     connection: Option<(Connection, Option<Pool>)>,
-    /// Counts the agent's end among its subscriptions.
+    /// A clone of `SimHost::subscriptions`, which counts this stream. `None` at the server's end.
     _subscription: Option<Arc<()>>,
 }
 

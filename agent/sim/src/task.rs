@@ -26,7 +26,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
-/// As `runtime/src/net/join.rs`.
+/// Maximum number of addresses in one join, as in `runtime/src/net/join.rs`.
 const JOIN_ADDRESSES_MAX: usize = 64;
 
 /// On whose behalf a task runs.
@@ -44,7 +44,7 @@ pub(super) enum Origin {
 pub(super) enum TaskOutput {
     Reply(Reply),
     Response(Bytes),
-    /// A response that took no work.
+    /// A response that says that the request was not served. It costs no CPU time.
     Unserved(Bytes),
     Refusal(RpcError),
     Handshake {
@@ -62,7 +62,7 @@ pub(super) struct Task {
     pub(super) origin: Origin,
     future: Pin<Box<dyn Future<Output = TaskOutput> + Send>>,
     waker: Waker,
-    /// Whether it waits in the queue of its server's core.
+    /// Whether the task waits in its server's CPU queue.
     is_queued: bool,
 }
 
@@ -84,7 +84,7 @@ impl Wake for TaskWaker {
 pub(super) struct PendingRequest {
     pub(super) task: u64,
     pub(super) awaited: Awaited,
-    /// Whether a response from another datacenter has begun.
+    /// Whether a response from another datacenter has begun to arrive, so that the request does not time out.
     pub(super) is_arriving: bool,
 }
 
@@ -92,7 +92,7 @@ pub(super) struct PendingRequest {
 pub(super) enum Awaited {
     /// A response of the agent.
     Agent,
-    /// The view reaches this index.
+    /// The server has applied this index.
     Index(Index),
     Hub,
     Pause,

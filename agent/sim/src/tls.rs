@@ -27,7 +27,7 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Short, so that every run renews certificates.
+/// The lifetime of an agent's certificate. It is short, so that every run renews certificates.
 const LIFE_MS: u64 = 45_000;
 
 #[derive(Default, Serialize, Deserialize)]
@@ -54,7 +54,7 @@ pub(super) fn root(trust_domain: Uuid) -> Authority {
 /// Stands for the private key of an intermediate CA.
 pub(super) const KEY: &[u8] = b"key";
 
-/// Short-lived, so that every run renews it.
+/// A fake intermediate CA. It is short-lived, so that every run renews it.
 pub(super) fn intermediate(parent: &Authority, id: Uuid, unix_ms: u64) -> Authority {
     let not_before = unix_ms / 1000 - 1;
     let not_after = (unix_ms + 3 * LIFE_MS) / 1000;
@@ -124,7 +124,7 @@ impl World {
         self.process(server).map(|process| lock(&process.host.tls).trusted.clone()).unwrap_or_default()
     }
 
-    /// An agent as the server port sees it. Every other client agent counts as having a shared certificate.
+    /// An agent's connection as a server's port sees it. Even-numbered client agents count as sharing a certificate.
     pub(super) fn caller(&self, agent: usize, server: usize) -> PeerConnection {
         let process = self.process(agent);
         if let [Some(from), Some(to)] = [agent, server].map(|node| self.nodes[node].datacenter.map(federation::name))

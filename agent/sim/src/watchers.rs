@@ -26,12 +26,12 @@ const TARGETS: [&str; 4] = [
     "/v1/watch?service=web&passing&stale",
 ];
 
-/// Each as `node/id`.
+/// A set of instances, each as `node/id`.
 type Instances = BTreeSet<String>;
 
 #[derive(Default)]
 pub(super) struct Watchers {
-    /// What each has last received, by node, life and target.
+    /// The instances that each watcher has last received, by node, process generation (`life`) and request target.
     results: BTreeMap<(usize, u64, &'static str), Arc<Mutex<Instances>>>,
     expected: Instances,
     /// When `expected` last changed.
@@ -40,7 +40,7 @@ pub(super) struct Watchers {
 }
 
 impl Watchers {
-    /// Notes the newest catalog.
+    /// Updates the expected instances from the newest catalog.
     pub(super) fn published(&mut self, now: u64, store: &Store) {
         let passing = query::instances(store, "web").filter(|instance| instance.status() == Status::Passing);
         let expected = passing.map(|instance| format!("{}/{}", instance.node.name, instance.service.id)).collect();

@@ -168,7 +168,7 @@ pub struct World {
     pub sync_time: (u64, u64),
     /// Maximum time to install a state sent by the leader, in ns.
     pub install_time: u64,
-    /// Applies to the agents that start from now on.
+    /// The `mass_failure_brake` setting of the agents that start from now on.
     pub mass_failure_brake: bool,
     pub(super) setup: Setup,
     /// Whether ACLs and certificates are in use.
@@ -180,11 +180,11 @@ pub struct World {
     pub(super) firewalled: BTreeSet<usize>,
     /// Nodes that cannot gossip with the others, but reach the server port.
     pub(super) gossip_minority: BTreeSet<usize>,
-    /// Replaces gossip, if it is set.
+    /// The cheaper stand-in for gossip, if this world uses it.
     pub(super) roster: Option<Roster>,
-    /// `None`: work takes no time.
+    /// How servers are charged for CPU time. With `None`, work takes no time.
     pub(super) costs: Option<Costs>,
-    /// The records of the simulated name server.
+    /// The DNS records of the simulated name server, with which agents resolve `retry_join`.
     pub(super) hosts: BTreeMap<String, Vec<SocketAddr>>,
     /// Breaks ties between events of the same time, so that they run in the order in which they were scheduled.
     sequence: u64,
@@ -379,7 +379,7 @@ impl World {
         }
     }
 
-    /// Runs one turn of the agent's thread.
+    /// Runs one turn of the agent's event loop: handles its mailbox and timers, and carries out the effects.
     fn run_turn(&mut self, node: usize) {
         let now = self.nodes[node].local_now(self.now);
         let world_now = self.now;
@@ -474,7 +474,7 @@ impl World {
             self.nodes[node].boots.push(self.now);
         }
         let outbox = process.as_ref().filter(|_| !power).map(|process| Arc::clone(&process.host.outbox));
-        // Dropped only now: a log store that is closed normally writes and syncs once more.
+        // Drop the process only after the disk has failed: closing a log store normally writes and syncs once more.
         drop(process);
         // The kernel closes the streams of a killed process.
         if let Some(outbox) = outbox {
@@ -526,7 +526,7 @@ impl World {
     /// Has an agent read its files again.
     pub(super) fn reload(&mut self, node: usize) {
         let config = self.nodes[node].facts(node, self.production).config;
-        // A reload does not set the date.
+        // The wall-clock offset can be 0, since a reload ignores it.
         let owned = Box::new(self.nodes[node].owned_settings(&config, 0));
         self.deliver(node, Lane::Disk, Event::Configure { ticket: u64::MAX, owned, shown: config.debug });
     }
@@ -537,7 +537,7 @@ impl World {
         self.call(node, Method::Put, "/v1/agent/leave", "");
     }
 
-    /// What an operator would list.
+    /// A node's default `retry_join`: the other servers, or without gossip their DNS name or the load balancer.
     fn default_retry_join(&self, node: usize) -> Vec<String> {
         if !self.nodes[node].gossips {
             let is_direct = !self.nodes[node].is_behind_balancer;

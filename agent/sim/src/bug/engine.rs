@@ -1,4 +1,4 @@
-//! An engine that breaks one of its algorithm's rules or one of lictor's own.
+//! A wrapper that injects bugs into the consensus engine: violations of Raft's, Paxos's or lictor's own rules.
 
 use super::Bug;
 use bytes::Bytes;
@@ -12,7 +12,7 @@ struct BuggyEngine<E: ?Sized> {
     tick: fn(&mut E),
     bug: Bug,
     batch: Batch,
-    /// The last index confirmed by a quorum, and the requests that get it again.
+    /// The last read index that a quorum confirmed. `StaleReadIndex` gives it to later requests too.
     confirmed: Option<Index>,
     stale_reads: Vec<(u64, Index)>,
 }

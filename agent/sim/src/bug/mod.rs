@@ -33,7 +33,7 @@ pub enum Bug {
     /// An earlier response about the read index is reused without asking the quorum: etcd #20418, a stale linearizable
     /// read after a pause.
     StaleReadIndex,
-    /// Some views never reach the hub, so a blocking read misses a change.
+    /// Some state changes never reach the hub, which wakes blocking reads, so such a read misses a change.
     LostWakeup,
     /// Other members never see a higher incarnation of a member, so every suspected member is declared dead although it
     /// is alive (SWIM, §4.2).
@@ -43,7 +43,7 @@ pub enum Bug {
     /// A server with an emptied directory comes back under the engine id of its lost log and votes again, as in systems
     /// where the node's id is Raft's id.
     ReusedEngineId,
-    /// A failed push is treated as written: the catalog lacks what the agent owns until the next full sync.
+    /// A failed anti-entropy write is treated as applied, so the catalog lacks it until the next full sync.
     ForgetfulSync,
     /// After a restart the engine catches up on the ticks it missed, so the server votes during a lease that it helped
     /// to grant.
@@ -68,13 +68,13 @@ pub enum Bug {
     ReplicasNotCompared,
     /// A removal is sent at once, so it can overtake the registration of the instance that replaces it.
     UnorderedRemoval,
-    /// A push without a result counts as not applied, so nothing undoes it when it is applied late.
+    /// An anti-entropy write without a result counts as not applied, so nothing undoes it when it is applied late.
     UnknownTakenForRefused,
-    /// An agent reports its conditions only through the catalog, which loses those that keep it from writing.
+    /// An agent reports its problems only through the catalog, so those that keep it from writing go unreported.
     ConditionsNotAnnounced,
     /// The restore of a cluster's own backup also rewinds its tokens and sessions, as Consul's does.
     RewindingRestore,
-    /// A restore replaces a later state than the one that it has saved.
+    /// A restore replaces a state that is newer than the one it has saved for an undo, so some writes are lost.
     RestoreOutrunsSave,
 }
 
@@ -139,7 +139,7 @@ impl Bug {
     }
 }
 
-/// The id of a new log store.
+/// The engine ID of a new log store: `fresh`, unless the bug reuses the node's ID.
 pub(super) fn fresh_engine(bug: Option<Bug>, node: Uuid, fresh: u64) -> u64 {
     match bug {
         Some(Bug::ReusedEngineId) => node.as_u64_pair().0,
@@ -171,7 +171,7 @@ pub(super) fn body(bug: Option<Bug>, bytes: Bytes) -> Bytes {
     }
 }
 
-/// Whether a view reaches the hub; `count` is the number of earlier ones.
+/// Whether a published state reaches the hub of blocking reads; `count` is the number of publications so far.
 pub(super) const fn reaches_hub(bug: Option<Bug>, count: u64) -> bool {
     !matches!(bug, Some(Bug::LostWakeup)) || !count.is_multiple_of(3)
 }
@@ -187,7 +187,7 @@ pub(super) fn pushed(bug: Option<Bug>, result: PushResult) -> PushResult {
     }
 }
 
-/// The writes that bypass anti-entropy when an agent's services change.
+/// The deregistrations that `UnorderedRemoval` sends at once, bypassing anti-entropy. Empty without that bug.
 pub(super) fn removals(bug: Option<Bug>, old: &LocalView, new: &LocalView) -> Vec<Command> {
     if bug != Some(Bug::UnorderedRemoval) {
         return Vec::new();

@@ -7,7 +7,7 @@ use lictor_gossip::identity::SwimMessage;
 use lictor_gossip::seal::HEADER;
 use lictor_gossip::wire::{self, Numbered, PushPull, Request, Response};
 
-/// The changed packet; `None` when it is lost.
+/// A gossip packet with all incarnations set to zero; `None` for a refutation, which is dropped.
 pub(super) fn packet(bytes: Bytes) -> Option<Bytes> {
     match rewrite(&bytes) {
         Some(Rewritten::Lost) => None,
@@ -40,10 +40,10 @@ fn rewrite(bytes: &[u8]) -> Option<Rewritten> {
     Some(Rewritten::Written([envelope, &length, &swim, items].concat().into()))
 }
 
-/// A changed request or answer.
+/// A gossip request or response over TCP, with all incarnations set to zero. `None` if it cannot be decoded.
 pub(super) fn body(bytes: &[u8]) -> Option<Bytes> {
     let (envelope, payload) = bytes.split_at_checked(HEADER)?;
-    // The second byte of the envelope distinguishes them; one is never read as the other.
+    // The second byte of the envelope distinguishes a request from a response.
     let payload = if envelope[1] == 1 {
         let mut numbered = wire::read::<Numbered<Request>>(payload)?;
         match &mut numbered.content {

@@ -19,7 +19,7 @@ pub(super) struct File {
     current: Vec<u8>,
     /// Changes since the last sync.
     pending: Vec<Change>,
-    /// The file is sparse from here on.
+    /// The length of the part that has disk space, in bytes. The file is sparse after it.
     allocated: usize,
 }
 
@@ -49,7 +49,7 @@ impl File {
         self.pending.push(Change::Write { offset, data: data.to_vec() });
     }
 
-    /// As Linux after a failed sync: the pages stay readable, but are never written.
+    /// Drops the unsynced writes as Linux does after a failed sync: they stay readable, but never reach the disk.
     pub(super) fn forget_writes(&mut self) {
         self.pending.retain(|change| matches!(change, Change::Length(_)));
     }

@@ -17,7 +17,7 @@ fn repair(sim: &mut Simulation) -> Option<(usize, usize)> {
     }
     sim.world.run(u64::from(slowest) * 600 * MS);
     let leader = sim.world.leader()?;
-    // Uses up the sync failures that earlier faults have armed. It also gives the key an index of its own.
+    // This write consumes any sync failure left by an earlier fault, and gives the key an index of its own.
     put(&mut sim.world, leader, "watched");
     sim.world.run(SECOND / 2);
     let mut followers = sim.machines(true);

@@ -15,10 +15,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// How long a server takes to save the former data. Clients write meanwhile.
+/// How long a server takes to save its state before a restore. Clients write meanwhile.
 const SAVE_TIME: Duration = Duration::from_millis(500);
 
-/// Restores the data of an earlier state of this cluster, all of such a state, or a backup of another cluster.
+/// Restores a backup: only the data of an earlier state, an earlier state in full, or another cluster's state.
 pub(super) fn restore(sim: &mut Simulation) -> bool {
     // A restore suspends the invariants about keys, so most runs have none.
     let Some(node) = sim.random_running(true).filter(|_| sim.seed % 7 >= 5) else { return false };
@@ -71,8 +71,8 @@ impl World {
     }
 }
 
-/// A catalog with another CA and no nodes. Of the tokens in `model`, it lacks those that the servers are configured
-/// with.
+/// A backup of another cluster: it has another CA, no nodes, and the tokens of `model` except those in the servers'
+/// configuration.
 fn of_another_cluster(model: &Store, trust_domain: Uuid) -> Store {
     let configured = Token::CONFIGURED.map(|token| digest(&token.secret()));
     let policies =

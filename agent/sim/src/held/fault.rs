@@ -1,4 +1,4 @@
-//! The faults that are held, one function each. None affects the leader's machine.
+//! The lasting faults of a run's last phase, one function each. None affects the leader's machine.
 
 use super::survey::SURVEY_TIMEOUT;
 use super::{BOUND, CHANGE_DELAY_MAX};
@@ -10,10 +10,10 @@ use lictor_api::acl::digest;
 use lictor_api::call::Method;
 use lictor_base::rng::Rng;
 
-/// A kind of held fault.
+/// A kind of fault that stays in effect (is held) during the last phase of a run.
 pub(super) struct HeldFault {
     pub(super) name: &'static str,
-    /// Whether it can occur at a node.
+    /// Whether the fault can occur at a node.
     applies: fn(&World, &Node) -> bool,
     pub(super) inject: Injection,
 }
@@ -45,7 +45,7 @@ pub(super) static HELD_FAULTS: &[HeldFault] = &[
 pub(super) fn choose(sim: &Simulation, rng: &mut Rng) -> (&'static HeldFault, usize) {
     let leader = sim.world.leader();
     let position = sim.seed.wrapping_sub(1);
-    // Each round begins one later, since other parameters of a run also depend on remainders of the seed.
+    // Shift each pass through the table by one, since other parameters also depend on remainders of the seed.
     let mut fault = element(HELD_FAULTS, position.wrapping_add(position / HELD_FAULTS.len() as u64));
     loop {
         let possible = sim.wanted().filter(|(at, node)| Some(*at) != leader && (fault.applies)(&sim.world, node));
@@ -71,7 +71,7 @@ pub(super) fn repair(sim: &mut Simulation, node: usize) {
     world.run_to(world.nodes[node].paused_until);
     if let Some(revoked) = world.discovery.revoked.clone() {
         send(world, Method::Put, &revoked.repair_path, &revoked.definition);
-        // Until then, agents may use what they have cached.
+        // Wait for the token TTL, since agents may have cached the revocation until then.
         world.run(nanos(TOKEN_TTL) + SECOND);
         world.discovery.revoked = None;
     }

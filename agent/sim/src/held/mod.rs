@@ -13,16 +13,16 @@ use lictor_base::rng::Rng;
 use lictor_catalog::Status;
 use serde_json::json;
 
-/// For how long DNS may be wrong without a trouble. The slowest detection is that of an agent without gossip, in 35 s.
+/// How long DNS may be wrong without a reported trouble, in ns. Detection takes up to 35 s (without gossip).
 const BOUND: u64 = 40 * SECOND;
 /// The checks change within this time after the fault has begun, before or after the agents notice it.
 const CHANGE_DELAY_MAX: u64 = 5 * SECOND;
-/// For how long a trouble may outlast its cause. A refused join is reported for 75 s.
+/// How long `/v1/health/troubles` may list a problem after its cause has ended, in ns. A refused join stays for 75 s.
 const CLEARING_MAX: u64 = 90 * SECOND;
 const SURVEY_INTERVAL: u64 = 3 * SECOND;
 /// A service whose only instance is on the faulty node.
 const SINGLE_SERVICE: &str = "single";
-/// Another such service. Its instance always passes, and its proxy has a check of its own.
+/// A second service on the faulty node alone. Its instance always passes, and its proxy has a check of its own.
 const PROXIED_SERVICE: &str = "proxied";
 
 /// The names of all kinds of held faults.
@@ -37,7 +37,7 @@ impl Simulation {
     }
 
     pub(super) fn run_held_fault(&mut self) {
-        // More time or a restart must not repair what other invariants would report.
+        // Skip this phase if the cluster has not recovered: it could repair what other invariants should report.
         if !invariant::has_recovered(self) {
             return;
         }
@@ -67,7 +67,7 @@ impl Simulation {
         self.await_clearing();
     }
 
-    /// A held fault would delay them beyond the deadlines that they have met so far.
+    /// Cancels the pending blocking reads, which the next fault would delay beyond their deadlines.
     fn end_blocking_reads(&mut self) {
         for op in 0..self.world.history.len() {
             if matches!(self.world.history[op].kind, OpKind::Wait { .. }) {
@@ -76,7 +76,7 @@ impl Simulation {
         }
     }
 
-    /// Runs until the cluster has converged and only the workload's troubles remain. Returns whether that is so in time.
+    /// Runs until the cluster has converged and reports only problems that the workload causes. False on a timeout.
     fn await_clearing(&mut self) -> bool {
         let end = self.world.now + CLEARING_MAX;
         loop {

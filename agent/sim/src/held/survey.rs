@@ -15,20 +15,20 @@ use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
-/// An agent without servers responds only after several timeouts.
+/// How long a survey waits for responses, in ns. An agent without servers responds only after several timeouts.
 pub(super) const SURVEY_TIMEOUT: u64 = 15 * SECOND;
 
 pub(crate) struct Survey {
-    /// When it began, in ns.
+    /// When the survey began, in ns.
     pub(crate) at: u64,
-    /// The fault that was held for the bound.
+    /// The name of the fault that was in effect, if any.
     pub(crate) fault: Option<&'static str>,
     /// The nodes that are meant to run.
     pub(crate) nodes: BTreeSet<String>,
     /// The instances of live machines that callers can reach, as their own agents have them.
     pub(crate) instances: Vec<Instance>,
-    /// The services in the leader's catalog whose instances or their proxies are all critical, without maintenance or
-    /// retention.
+    /// The services in the leader's catalog whose instances or their proxies are all critical, and neither in
+    /// maintenance nor kept in DNS to meet a minimum.
     pub(crate) down_services: Vec<&'static str>,
     /// Whether the cluster has fewer servers than at first.
     pub(crate) has_shrunk: bool,
@@ -43,7 +43,7 @@ pub(crate) struct Instance {
     pub(crate) status: Status,
     /// Whether a check of its proxy fails, other than the alias of its own checks.
     pub(crate) has_failed_proxy: bool,
-    /// Whether it is in maintenance or retained, so that DNS need not follow its checks.
+    /// Whether DNS need not follow the instance's checks: it is in maintenance, or kept to meet a minimum.
     is_exempt: bool,
 }
 
@@ -51,13 +51,13 @@ pub(crate) struct Instance {
 pub(crate) struct Agent {
     pub(crate) name: String,
     pub(crate) is_leader: bool,
-    /// By service. A lookup that fails has no entry: its caller gets no instance.
+    /// The DNS answers, by service. A failed lookup has no entry, and counts as returning no instance.
     answers: BTreeMap<&'static str, Instances>,
-    /// `None` if the request has failed.
+    /// The response of `/v1/health/troubles`; `None` if the request has failed.
     pub(crate) troubles: Option<Vec<Trouble>>,
 }
 
-/// The fields of a trouble that programs rely on.
+/// An entry of `/v1/health/troubles`, with the fields that programs rely on.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Trouble {
@@ -197,7 +197,7 @@ fn applications(world: &World) -> impl Iterator<Item = Instance> {
     })
 }
 
-/// Sends all requests to all agents at once.
+/// Asks all agents at once for their DNS answers and their troubles.
 fn query_agents(world: &mut World) -> Vec<Agent> {
     let leader = world.leader();
     let mut pending = Vec::new();

@@ -8,8 +8,8 @@ use crate::task::nanos;
 use crate::{SECOND, Simulation};
 use std::collections::BTreeMap;
 
-/// How long a server may follow a deposed leader, as in [`super::stale`], and a leader with a slow disk may trail its
-/// followers with a write that is not acknowledged yet.
+/// The staleness allowed beyond `max_stale`, in ns. A server may follow a deposed leader, as in [`super::stale`], and a
+/// leader with a slow disk may trail its followers by a write that is not acknowledged yet.
 const ALLOWANCE: u64 = 2 * SECOND;
 /// The time without faults after which every query must succeed, with an answer of at most [`CURRENT`] age.
 const CONVERGED_AFTER: u64 = 8 * SECOND;
@@ -19,7 +19,7 @@ pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     let discovery = &sim.world.discovery;
     for (name, _) in SERVICES {
         let timeline = discovery.timeline(|store| dns::expected(store, name));
-        // For each process: when its answers were given, and the earliest period that each can be of.
+        // For each process: when each answer was given, and the earliest period of `timeline` that matches it.
         let mut given: BTreeMap<(usize, u64), Vec<(u64, usize)>> = BTreeMap::new();
         for probe in &discovery.probes {
             let Some((ended, ProbeResult::Lookup { service, max_age, resolution, .. })) = &probe.ended else {
@@ -38,7 +38,7 @@ pub(super) fn check(sim: &Simulation) -> Result<(), String> {
             let max_age = if converged { CURRENT } else { nanos(*max_age).saturating_add(ALLOWANCE) };
             let given = given.entry((probe.node, probe.life)).or_default();
             let earlier = given.iter().filter(|(ended, _)| *ended <= probe.begun).map(|(_, period)| *period).max();
-            // A server that cannot write uses the leader's rows only while it reaches the leader.
+            // Servers may go back in time: one that cannot write uses the leader's rows only while it reaches it.
             let earlier = earlier.filter(|_| !sim.world.nodes[probe.node].server);
             let known = &timeline[..timeline.partition_point(|period| period.from <= *ended)];
             let others = |instances: &Instances| -> Instances {

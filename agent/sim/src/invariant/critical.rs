@@ -5,7 +5,7 @@ use crate::{MS, SECOND, Simulation};
 
 /// Maximum time for detection, the longest suspicion in a cluster of this size, and the leader's write.
 const BOUND: u64 = 20 * SECOND;
-/// The same for an agent without gossip.
+/// As `BOUND`, for an agent without gossip.
 const SILENCE_BOUND: u64 = 35 * SECOND;
 
 pub(super) fn check(sim: &Simulation) -> Result<(), String> {

@@ -11,7 +11,8 @@ fn instances<'a>(store: &'a Store, node: &'a Node) -> impl Iterator<Item = &'a A
 
 pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     let states = &sim.world.discovery.states;
-    // A restore undoes additions that were acknowledged. Only later instances count, and none whose successor it has removed.
+    // A restore undoes acknowledged additions. So check only the instances that were added after it, and none whose
+    // successor it has removed.
     let mut restored = Index(0);
     let mut replaced = &Store::default();
     for ((_, before), (published, after)) in states.values().zip(states.values().skip(1)) {

@@ -9,7 +9,7 @@ pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     for seen in &sim.world.seen {
         let Observation::LeaderDiskFull { operations } = &seen.sight else { continue };
         let mut operations = Vec::from_iter(&sim.world.history[operations.clone()]);
-        // Deploys go on meanwhile.
+        // Ignore the requests of deploys, which go on meanwhile.
         operations.retain(|op| !matches!(op.kind, OpKind::Other));
         let [first, .., Op { kind: OpKind::Put { value: written, .. }, .. }] = operations[..] else { continue };
         let served = |op: &&Op| match (&op.kind, op.ended.as_ref().filter(|(at, _)| *at <= first.begun + BOUND)) {

@@ -8,9 +8,9 @@ use crate::{MS, SECOND, Simulation};
 use lictor_catalog::shared_node::SHARED_NODE;
 use lictor_catalog::{Status, Store};
 
-/// The clock of a server may run a little fast.
+/// The earliest expiry after a heartbeat, in ns. It is below the TTL, since a server's clock may run a little fast.
 const TTL_MIN: u64 = TTL - TTL / 20;
-/// A request that the last fault has delayed may still renew the TTL of an application that has died.
+/// How long a status may stay wrong without a fault, in ns. A delayed request may renew a dead application's TTL.
 const DIFFERENCE_MAX: u64 = TTL + 8 * SECOND;
 
 pub(super) fn check(sim: &Simulation) -> Result<(), String> {

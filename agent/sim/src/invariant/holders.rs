@@ -29,11 +29,11 @@ pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     check_mutual_exclusion(sim, &agreed)
 }
 
-/// An existing or former session.
+/// A session that the committed log has created, whether or not it still exists.
 #[derive(Debug)]
 struct Made {
     node: String,
-    /// In ns; 0 for no limit.
+    /// The session's TTL, in ns; 0 for no limit.
     ttl: u64,
     /// When the session was invalidated by its node or one of its checks, which `locks` verifies. Its holder is not
     /// notified: lock-delay and sequencers cover that case.

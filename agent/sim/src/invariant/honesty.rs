@@ -1,9 +1,9 @@
-//! "All is well" is true. If DNS disagrees with an instance's checks or with its machine's death after a single fault was
-//! held for the bound, a trouble at the leader or at the answering agent names the instance, its node or that agent.
-//! Without a fault, DNS is right, and only the troubles of the workload remain. A service that is down is reported so,
-//! also if only its proxies fail. No trouble is filed under the name of a proxy, or repeats that of its instance.
+//! `/v1/health/troubles` reports every fault that makes DNS wrong, and nothing else.
 //!
-//! The workload's troubles explain no disagreement: they would be there without the fault.
+//! If DNS disagrees with an instance's checks or its machine's death after a lasting fault, a trouble at the leader or
+//! at the answering agent names the instance, its node or that agent. Troubles that the workload causes do not count.
+//! Without a fault, DNS is right, and only those remain. A service that is down is reported so, also if only its
+//! proxies fail. No trouble is filed under the name of a proxy, or repeats that of its instance.
 
 use crate::held::survey::{Agent, Disagreement, FailingInstance, Survey, Trouble};
 use crate::{MS, Simulation};
@@ -90,7 +90,7 @@ fn names(trouble: &Trouble, Disagreement { agent, service, node, port, .. }: &Di
     }
 }
 
-/// Whether the instances and machines, as they really are, cause this trouble.
+/// Whether the true state of the instances and machines explains a trouble, so that it is not due to the fault.
 fn is_of_workload(survey: &Survey, trouble: &Trouble) -> bool {
     let instances = || survey.instances_of(&trouble.service);
     let fails = |listed: &FailingInstance| {

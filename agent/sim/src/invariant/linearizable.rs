@@ -13,7 +13,7 @@ pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     let history = &sim.world.history;
     let known: Known<'_> = history.iter().filter_map(read).collect();
     let agreed: BTreeSet<_> = sim.world.logs.commands.iter().filter_map(|entry| value(&entry.command)).collect();
-    // Each write with an unknown outcome doubles the search. Leaving one out only makes the check stricter.
+    // Skip uncommitted writes of unknown outcome: each doubles the search, and omitting it makes the check stricter.
     let is_lost = |operation: &Operation| match &operation.action {
         Action::Put(value) | Action::Cas { value, .. } => {
             operation.ended.is_none() && !agreed.contains(value.as_bytes())
@@ -44,7 +44,7 @@ fn read(op: &Op) -> Option<((&str, u64), &str)> {
     }
 }
 
-/// `None` if the operation gives no information, or certainly did not happen.
+/// Converts an operation for the checker. `None` if it gives no information, or certainly did not happen.
 fn operation(op: &Op, known: &Known<'_>) -> Option<Operation> {
     let ended = op.ended.as_ref().map(|(at, end)| (*at, end));
     let acked = match ended {

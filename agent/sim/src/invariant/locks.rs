@@ -33,7 +33,7 @@ struct Replay {
     locks: Locks,
     sessions: Sessions,
     renewed_ms: BTreeMap<Uuid, u64>,
-    /// The time until which a key must stay free.
+    /// For each key under a lock-delay, the log time in ms until which it must stay free.
     delayed: BTreeMap<String, u64>,
 }
 
@@ -89,7 +89,7 @@ impl Replay {
             let check = self.store.check(&session.node, check);
             check.is_none_or(|check| check.status == Status::Critical)
         };
-        // The same step may have given the name to another machine.
+        // Compare node IDs, since the same entry may have given the node's name to another machine.
         let machine = |store: &Store| store.node(&session.node).map(|node| node.id);
         let gone = || machine(&self.store).is_none() || machine(&self.store) != machine(before);
         let reason = match command {

@@ -92,12 +92,12 @@ pub static INVARIANTS: &[Invariant] = &[
     Invariant { name: "honesty", check: honesty::check },
 ];
 
-/// A whole restore takes sessions back in time on purpose.
+/// Runs `check` unless the run has restored a backup in full, which rewinds sessions on purpose.
 fn unless_replaced(sim: &Simulation, check: fn(&Simulation) -> Result<(), String>) -> Result<(), String> {
     if sim.world.discovery.restores_only_data { check(sim) } else { unless_restored(sim, check) }
 }
 
-/// Every restore takes keys back in time on purpose.
+/// Runs `check` unless the run has restored a backup, which rewinds keys on purpose.
 fn unless_restored(sim: &Simulation, check: fn(&Simulation) -> Result<(), String>) -> Result<(), String> {
     if sim.world.discovery.has_restored() { Ok(()) } else { check(sim) }
 }
@@ -107,7 +107,7 @@ pub fn violated_invariants(sim: &Simulation) -> Vec<(&'static str, String)> {
     INVARIANTS.iter().filter_map(|invariant| Some((invariant.name, (invariant.check)(sim).err()?))).collect()
 }
 
-/// Whether the invariants hold that are about the end of a run.
+/// Whether the cluster has converged, and all pending operations have been answered in time.
 pub(super) fn has_recovered(sim: &Simulation) -> bool {
     let has_responded = progress::check(sim).is_ok() && unless_restored(sim, waiters::check).is_ok();
     has_converged(sim) && has_responded

@@ -42,7 +42,7 @@ fn value<'a>(store: &'a Store, key: &str) -> Option<&'a [u8]> {
     store.key(key).map(|row| row.entry().value)
 }
 
-/// As [`each_step`], in a run without whole restores.
+/// As [`each_step`], but only in a run whose restores keep the current tokens and sessions.
 fn each_data_step(sim: &Simulation, violation: impl Fn(&Store, &Store) -> Option<String>) -> Result<(), String> {
     if sim.world.discovery.restores_only_data { each_step(sim, violation) } else { Ok(()) }
 }

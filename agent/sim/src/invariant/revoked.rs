@@ -7,7 +7,7 @@ use crate::task::nanos;
 use crate::{MS, Simulation};
 use std::collections::BTreeMap;
 
-/// Covers clock drift, and the interval at which conditions are observed.
+/// The time allowed beyond the token TTL, in ns, for clock drift and the workload's sampling interval.
 const ALLOWANCE: u64 = 200 * MS;
 
 pub(super) fn check(sim: &Simulation) -> Result<(), String> {

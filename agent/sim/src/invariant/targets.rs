@@ -5,9 +5,9 @@ use crate::{SECOND, Simulation};
 use hickory_proto::op::ResponseCode;
 use std::time::Duration;
 
-/// Two names are not answered from the same state, so a target may be missing while its node is being removed or added.
+/// How long a target may be missing around its node's removal or addition, in ns: two lookups see different states.
 const LAG: u64 = 8 * SECOND;
-/// With a lower `max_stale`, one answer may be too old while the next is not.
+/// The `max_stale` from which staleness is no excuse for a failure. Below it, one of two answers may be too old.
 const UNLIMITED: Duration = Duration::from_secs(3600);
 
 pub(super) fn check(sim: &Simulation) -> Result<(), String> {

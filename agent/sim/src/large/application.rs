@@ -41,7 +41,7 @@ impl Application {
         application
     }
 
-    /// What it cannot do now.
+    /// The first operation that the application currently fails at, if any.
     pub(super) fn problem(&self, now: Instant) -> Option<&'static str> {
         let problems = [
             (now > self.renewal_due, "renew its session"),
@@ -67,7 +67,7 @@ async fn create_session(host: &SimHost) -> String {
 }
 
 async fn hold_session(host: &SimHost, application: &Mutex<Application>) {
-    // Applications that start together do not stay in step.
+    // Start after a random delay, so that applications do not renew in step.
     sleep(host, host.rng().span(RENEWAL_INTERVAL)).await;
     loop {
         let target = format!("/v1/session/renew/{}", create_session(host).await);

@@ -1,4 +1,4 @@
-//! The cluster of the scenarios, its workload, and what an operator or a fault does to it.
+//! The large cluster that the scenarios run on: its workload, and the operations and faults that they apply.
 
 use super::convergence;
 use crate::{Endpoint, MS, SECOND, Setup, World, dns};
@@ -10,7 +10,7 @@ use serde_json::json;
 use std::time::Duration;
 
 pub(super) const SERVERS: usize = 3;
-/// Instances of each service.
+/// The number of instances of each service.
 const INSTANCES: usize = 10;
 const HEALTH_URL: &str = "http://localhost:8080/health";
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
@@ -25,10 +25,10 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// The machines, which are all off.
+    /// A world with three servers and `clients` client agents, none of them started.
     pub(super) fn world(algorithm: Algorithm, seed: u64, clients: usize) -> World {
         let setup = Setup::new(algorithm, seed, SERVERS, clients);
-        // The limits of the product, and no hashes of the whole catalog.
+        // Use the product's default limits, and never hash the whole catalog.
         let mut world = World::new(Setup { consensus: consensus::Config::default(), hash_every: u64::MAX, ..setup });
         world.net.endpoints.insert(HEALTH_URL.to_owned(), Endpoint::Open);
         for node in &mut world.nodes {
@@ -38,7 +38,7 @@ impl Cluster {
         world
     }
 
-    /// Servers that have a leader; the client agents are still off.
+    /// Starts the servers, and waits for a leader. The client agents stay off.
     pub(super) fn start(mut world: World) -> Result<Self, String> {
         for server in 0..SERVERS {
             world.start(server);

@@ -57,8 +57,8 @@ pub(super) fn failed_clients(cluster: &Cluster) -> usize {
     running(cluster).filter(|(_, node, _)| !node.server && has_failed(node)).count()
 }
 
-/// The catalogs are right, and every client agent is subscribed to its upstream, which a leader confirmed after
-/// `since`.
+/// Checks that the catalogs are right, and that every client agent has a cached view of its upstream that a leader
+/// confirmed after `since`.
 pub(super) fn served(cluster: &Cluster, since: u64) -> Result<(), String> {
     catalogs(cluster)?;
     let store = leader_store(cluster)?;

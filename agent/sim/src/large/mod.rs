@@ -14,7 +14,7 @@ use cluster::{Cluster, SERVERS};
 use lictor_catalog::Command;
 use lictor_consensus::Algorithm;
 
-/// The share of the client agents that is restarted or lost at once is one in this many.
+/// One in this many client agents is restarted or lost at once.
 const SHARE: usize = 20;
 /// The time within which all client agents of the join wave start.
 const WAVE: u64 = 10 * SECOND;

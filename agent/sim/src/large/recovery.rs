@@ -15,18 +15,18 @@ use std::time::Duration;
 
 /// The load of the busiest server before the fault, in percent.
 const LOAD: u64 = 70;
-/// Servers are slowed no further, or single messages would take as long as timeouts. A small cluster gets the rest of
-/// its load from outside.
+/// Maximum factor on the servers' CPU costs, in percent; more would make single messages take as long as timeouts. A
+/// small cluster gets the rest of its load from outside the simulation.
 const COST_PERCENT_MAX: u64 = 2000;
-/// A larger cluster has a roster instead of gossip.
+/// Maximum number of agents that run real gossip. A larger cluster uses the cheaper `Roster`.
 const GOSSIPING_MAX: usize = 200;
 /// The time within which the client agents start: one interval of their heartbeats.
 const START: u64 = 2 * SECOND;
 /// How long the load is measured.
 const SAMPLE: u64 = 15 * SECOND;
-/// How long all must stay well to count as recovered. It covers a renewal of every session.
+/// How long all checks must pass for the cluster to count as recovered, in ns. It covers a renewal of every session.
 const STABLE: u64 = 16 * SECOND;
-/// Maximum time from the end of the fault until all is well.
+/// Maximum time from the end of the fault until all checks pass, in ns.
 const RECOVERY_MAX: u64 = 180 * SECOND;
 /// Maximum age of a client cache.
 const CACHE_AGE_MAX: u64 = 10 * SECOND;
@@ -51,7 +51,7 @@ pub enum Fault {
 /// What a fault did to a cluster.
 #[derive(Clone, Debug)]
 pub struct Report {
-    /// The time that was charged, as a percentage of the measured unit costs.
+    /// The factor by which the servers' measured CPU costs were scaled, in percent.
     pub cost_percent: u64,
     /// The load of the busiest server before the fault, in percent.
     pub load: u64,
@@ -70,7 +70,7 @@ pub struct Report {
 
 struct Trial {
     cluster: Cluster,
-    /// By node.
+    /// The applications, each with its node.
     applications: Vec<(usize, Arc<Mutex<Application>>)>,
     instances_lost: usize,
 }
@@ -109,7 +109,7 @@ pub fn run(algorithm: Algorithm, seed: u64, agents: usize, fault: Fault) -> Resu
 }
 
 impl Trial {
-    /// A steady cluster at the measured unit costs.
+    /// Starts a cluster, and waits until it is steady. Its servers then have the measured CPU costs.
     fn start(algorithm: Algorithm, seed: u64, agents: usize, fault: Fault) -> Result<Self, String> {
         let mut world = Cluster::world(algorithm, seed, agents.saturating_sub(SERVERS));
         // The start is not under test, so the servers are fast until it is over.
@@ -180,7 +180,7 @@ impl Trial {
         Ok(Duration::from_nanos(well_since - begun))
     }
 
-    /// Names the first thing that is not well.
+    /// Checks the catalogs, the applications and the caches, and describes the first problem.
     fn check(&self) -> Result<(), String> {
         let world = &self.cluster.world;
         convergence::catalogs(&self.cluster)?;
