@@ -3,7 +3,7 @@
 use lictor_base::time::Instant;
 
 /// The rate of an exact clock, in parts per billion.
-const WHOLE: i128 = 1_000_000_000;
+const BILLION: i128 = 1_000_000_000;
 
 /// A simulated clock.
 #[derive(Clone, Copy, Debug)]
@@ -24,14 +24,14 @@ impl Clock {
     /// The clock's reading at the world's time `global`.
     pub(crate) fn at(&self, global: u64) -> Instant {
         let shown =
-            i128::from(self.start.cast_signed()) + i128::from(global) * (WHOLE + i128::from(self.drift)) / WHOLE;
+            i128::from(self.start.cast_signed()) + i128::from(global) * (BILLION + i128::from(self.drift)) / BILLION;
         Instant(u64::try_from(shown).unwrap_or(u64::MAX))
     }
 
     /// The world's time at which the clock shows at least `local`.
     pub(crate) fn when(&self, local: Instant) -> u64 {
-        let rate = WHOLE + i128::from(self.drift);
+        let rate = BILLION + i128::from(self.drift);
         let since = (i128::from(local.0) - i128::from(self.start.cast_signed())).max(0);
-        u64::try_from((since * WHOLE + rate - 1) / rate + 1).unwrap_or(u64::MAX)
+        u64::try_from((since * BILLION + rate - 1) / rate + 1).unwrap_or(u64::MAX)
     }
 }

@@ -36,7 +36,7 @@ pub(super) const SERVICES: [(&str, usize); 5] =
     [("web", 1), ("extra", 0), (revocation::SERVICE, 2), (deploys::SERVICE, 1), (applications::SERVICE, 1)];
 const INTERVAL: u64 = 50 * MS;
 /// Only two in this many DNS probes also resolve the SRV targets of an up-to-date answer.
-const TARGETS_EVERY: usize = 16;
+const TARGET_PROBE_PERIOD: usize = 16;
 const TEMPORARY_TOKENS: usize = 3;
 
 /// A DNS lookup or a token's request that the workload has sent to an agent, with its result.
@@ -293,7 +293,7 @@ impl World {
         let max_age = Staleness::of(&config.dns_config).max_age();
         let Some(number) = self.begin_probe(node) else { return };
         // Only some agents resolve targets, so that the others meet an outage with none in their cache.
-        let follows_targets = node <= self.setup.servers && number % TARGETS_EVERY < 2;
+        let follows_targets = node <= self.setup.servers && number % TARGET_PROBE_PERIOD < 2;
         self.spawn(node, Origin::Own, async move |host| {
             let name = format!("{service}.service.consul.");
             let resolution = dns::resolve(Arc::clone(&host), &name).await;

@@ -148,13 +148,13 @@ fn virtual_host(offer: &OfferedService<'_>, port: u16) -> VirtualHost {
     let routes = chain_routes(&offer.outbound.chain);
     let mut host = VirtualHost { name: offer.name.to_owned(), domains, routes, ..VirtualHost::default() };
     modify_headers!(host, offer.definition);
-    append_visitor(&mut host);
+    append_forwarded_for(&mut host);
     host
 }
 
 /// Appends the peer to `X-Forwarded-For`, unless the entry changes that header itself. `use_remote_address` would also
 /// rewrite `X-Forwarded-Proto` and `X-Request-Id`.
-fn append_visitor(host: &mut VirtualHost) {
+fn append_forwarded_for(host: &mut VirtualHost) {
     const NAME: &str = "x-forwarded-for";
     let added = host.request_headers_to_add.iter().filter_map(|option| Some(&option.header.as_ref()?.key));
     if added.chain(&host.request_headers_to_remove).any(|name| name.eq_ignore_ascii_case(NAME)) {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Maximum number of implicit upstreams of a transparent proxy. Each costs two blocking queries.
-const IMPLICIT_MAX: usize = 1000;
+const IMPLICIT_UPSTREAMS_MAX: usize = 1000;
 /// Maximum number of Envoy clusters of a proxy. It is below the 4,096 names that an xDS reconnection may list.
 const CLUSTERS_MAX: usize = 4000;
 
@@ -74,14 +74,15 @@ impl Assembly<'_> {
         for address in own.proxy.upstreams.iter().filter_map(|upstream| redirection.address_of(upstream)) {
             names.remove(&address);
         }
-        if names.len() > IMPLICIT_MAX {
+        if names.len() > IMPLICIT_UPSTREAMS_MAX {
             self.warnings.push(format!(
-                "only the first {IMPLICIT_MAX} virtual addresses get traffic; deny the unused services by intentions"
+                "only the first {IMPLICIT_UPSTREAMS_MAX} virtual addresses get traffic; \
+                 deny the unused services by intentions"
             ));
         }
 
         let upstream = |name: &String| Upstream { destination_name: name.clone(), ..Upstream::default() };
-        let upstreams = names.into_values().take(IMPLICIT_MAX).map(upstream).collect();
+        let upstreams = names.into_values().take(IMPLICIT_UPSTREAMS_MAX).map(upstream).collect();
         Ok(own.merge_upstreams(upstreams, &defaults).unwrap_or_else(|invalid| {
             self.warnings.push(format!("only the registered upstreams get traffic: {invalid}"));
             Vec::new()

@@ -264,7 +264,7 @@ impl<T> Balancer<T> {
             member.results = Results::default();
         }
         let may_eject = self.ejected(now) < self.ejection_limit();
-        self.members[position].suspect(now, self.recent.are_served(), may_eject);
+        self.members[position].suspect(now, self.recent.are_mostly_successful(), may_eject);
         if may_eject {
             self.invalidate();
         }
@@ -294,7 +294,7 @@ impl<T> Balancer<T> {
         let mut listed = Vec::from_iter(failing(Suspicion::FailsAlone));
         if !listed.is_empty() {
             listed.extend(members(None).filter(|member| member.results.successes > member.results.failures));
-        } else if !self.recent.are_served() {
+        } else if !self.recent.are_mostly_successful() {
             listed.extend(failing(Suspicion::FailsWithOthers));
         }
         listed.into_iter().map(|member| (member.instance.address.clone(), member.results)).collect()
@@ -357,7 +357,7 @@ impl<T> Balancer<T> {
     }
 
     /// Whether to keep the first of two random choices, so that a low-weight instance gets no more than its share.
-    fn keeps_share(&self, now: Instant, first: &Member<T>, second: &Member<T>) -> bool {
+    fn keeps_first_choice(&self, now: Instant, first: &Member<T>, second: &Member<T>) -> bool {
         self.weighting.is_some_and(|Weighting { heaviest, median_latency }| {
             first.instance.weight.min(second.instance.weight) < heaviest
                 && first.latency.is_none_or(|latency| latency <= median_latency * LATENCY_TOLERANCE)
@@ -370,7 +370,7 @@ impl<T> Balancer<T> {
     }
 
     fn is_better(&self, now: Instant, second: Candidate, first: Candidate) -> bool {
-        if self.keeps_share(now, &self.members[first.member], &self.members[second.member]) {
+        if self.keeps_first_choice(now, &self.members[first.member], &self.members[second.member]) {
             return false;
         }
         // Avoid an instance with more errors: failing quickly makes it look both idle and fast.

@@ -50,7 +50,7 @@ impl RecentAttempts {
     }
 
     /// Whether at most one of the last 20 attempts has failed, which matches the leader's limit of 5 %.
-    pub(super) const fn are_served(&self) -> bool {
+    pub(super) const fn are_mostly_successful(&self) -> bool {
         self.0.count_ones() >= Self::LENGTH - 1
     }
 }

@@ -18,7 +18,7 @@ const LARGE_CHUNK: usize = 400 << 10;
 /// Maximum number of concurrent transfers at which large chunks are used.
 const LARGE_TRANSFERS_MAX: usize = 4;
 /// The minimum number of bytes charged for a chunk, since even a small one keeps a whole buffer allocated.
-const WEIGHT_MIN: usize = 1024;
+const CHUNK_WEIGHT_MIN: usize = 1024;
 /// The size, in bytes, from which a chunk counts as undelivered until it is written. Smaller ones are written at once.
 const BULK_MIN: usize = 4096;
 
@@ -88,7 +88,7 @@ struct TrackedChunk {
 
 impl TrackedChunk {
     fn weight(&self) -> usize {
-        self.data.len().max(WEIGHT_MIN)
+        self.data.len().max(CHUNK_WEIGHT_MIN)
     }
 }
 

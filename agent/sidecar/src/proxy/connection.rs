@@ -170,7 +170,7 @@ async fn serve_http1(mut client: Socket, routing: &Routing, buffers: &Semaphore,
         if is_safe {
             Either::Left(response)
         } else {
-            Either::Right(LastingRequest { response: Some(Box::pin(response)), abandoned: &abandoned })
+            Either::Right(DetachableRequest { response: Some(Box::pin(response)), abandoned: &abandoned })
         }
     });
 
@@ -255,12 +255,12 @@ fn respond(
 
 /// The response future of an unsafe request, such as POST. If the client closes early and hyper drops the future, it
 /// moves to `abandoned`, so that the request still reaches its instance, as over a direct connection.
-struct LastingRequest<'a, 'r> {
+struct DetachableRequest<'a, 'r> {
     response: Option<BoxFuture<'r, Http1Response>>,
     abandoned: &'a Mutex<Option<BoxFuture<'r, Http1Response>>>,
 }
 
-impl Future for LastingRequest<'_, '_> {
+impl Future for DetachableRequest<'_, '_> {
     type Output = Http1Response;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Http1Response> {
@@ -271,7 +271,7 @@ impl Future for LastingRequest<'_, '_> {
     }
 }
 
-impl Drop for LastingRequest<'_, '_> {
+impl Drop for DetachableRequest<'_, '_> {
     fn drop(&mut self) {
         if self.response.is_some() {
             *lock(self.abandoned) = self.response.take();

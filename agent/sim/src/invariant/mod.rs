@@ -66,7 +66,7 @@ pub static INVARIANTS: &[Invariant] = &[
     Invariant { name: "linearizable", check: |sim| unless_restored(sim, linearizable::check) },
     Invariant { name: "stale", check: |sim| unless_restored(sim, stale::check) },
     Invariant { name: "locks", check: |sim| unless_restored(sim, locks::check) },
-    Invariant { name: "holders", check: |sim| unless_replaced(sim, holders::check) },
+    Invariant { name: "holders", check: |sim| unless_fully_restored(sim, holders::check) },
     Invariant { name: "indexes", check: indexes::check },
     Invariant { name: "checks", check: checks::check },
     Invariant { name: "answers", check: answers::check },
@@ -93,7 +93,7 @@ pub static INVARIANTS: &[Invariant] = &[
 ];
 
 /// Runs `check` unless the run has restored a backup in full, which rewinds sessions on purpose.
-fn unless_replaced(sim: &Simulation, check: fn(&Simulation) -> Result<(), String>) -> Result<(), String> {
+fn unless_fully_restored(sim: &Simulation, check: fn(&Simulation) -> Result<(), String>) -> Result<(), String> {
     if sim.world.discovery.restores_only_data { check(sim) } else { unless_restored(sim, check) }
 }
 
