@@ -15,13 +15,13 @@ use std::time::Duration;
 
 const EVENT_DURATION: Duration = Duration::from_secs(60);
 
-/// The kinds that, when critical, can keep a live member from writing to the catalog.
+/// The kinds of condition that, when critical, can keep a live member from writing to the catalog.
 pub const BLOCKING_WRITES: [ConditionKind; 6] = {
     use ConditionKind::{AgentToken, CertificateInvalid, DiskFull, NoCluster, ServerConnection, ServerRefused};
     [AgentToken, DiskFull, CertificateInvalid, ServerConnection, ServerRefused, NoCluster]
 };
 
-/// What has found a condition. Of several findings of one kind, that of the first source is shown.
+/// The component that has found a condition. If several find the same kind, the first source's finding is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Source {
     StateMachine,
@@ -69,12 +69,12 @@ pub struct Active {
     pub since: Instant,
 }
 
-/// The value of the lock of `lictor snapshot agent`.
+/// The schedule that `lictor snapshot agent` publishes as the value of its KV lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct BackupSchedule {
     pub last_snapshot_unix_ms: u64,
-    /// From then on, the next one is overdue.
+    /// The time after which the next backup is overdue.
     pub overdue_unix_ms: u64,
 }
 
@@ -83,7 +83,7 @@ impl BackupSchedule {
     pub const KEY: &str = "consul-snapshot/lock";
 }
 
-/// With a node's name, the key of the lock of `sync kubernetes`. Its value is the sync's problems, as text.
+/// Prefix of the KV lock of `sync kubernetes`; a node name follows. The lock's value lists the sync's problems as text.
 pub const SYNC_PREFIX: &str = "lictor-sync/";
 
 /// The findings of all sources, and the conditions that were last logged.
@@ -112,8 +112,8 @@ impl Conditions {
         }
     }
 
-    /// Reports something that has no end of its own, such as a refusal. It ends after a minute without events, and its
-    /// text changes at most once a minute.
+    /// Reports a condition that consists of single events, such as refusals. It ends after a minute without events, and
+    /// its text changes at most once a minute.
     pub fn note_event(&self, source: Source, condition: impl FnOnce() -> Condition, now: Instant) {
         let mut events = lock(&self.events);
         let times = events.entry(source).or_insert(EventTimes { expiry: now, next_report: now });
@@ -140,7 +140,7 @@ impl Conditions {
 
         active.dedup_by(|later, first| {
             let is_same = later.kind == first.kind;
-            // Each source may name other registrations.
+            // Merge the details, because each source may name different registrations.
             if is_same && first.kind == ConditionKind::RegistrationRefused {
                 let detail = format!("{}; {}", first.condition.detail, later.condition.detail);
                 first.condition = Condition::new(first.kind, detail);
@@ -149,7 +149,7 @@ impl Conditions {
         });
 
         if active.iter().any(|active| active.kind == ConditionKind::AddressLost) {
-            // Its remedy would mislead.
+            // The lost address is the cause, so the remedy for `Unreachable` would mislead.
             active.retain(|active| active.kind != ConditionKind::Unreachable);
         }
         active
@@ -172,11 +172,11 @@ impl Conditions {
     }
 }
 
-/// How long a finding must last. These also occur briefly during a start or an election, or near a threshold.
+/// How long a finding must last to become active. Kinds with a delay occur briefly at a start, election or threshold.
 const fn delay(kind: ConditionKind) -> Duration {
     use ConditionKind as Kind;
     Duration::from_secs(match kind {
-        // A few changes, as during a repair, count as flapping too.
+        // A few status changes during a repair also look like flapping, so wait for it to persist.
         Kind::CheckFlapping => 30,
         // Time for a standby to take over.
         Kind::SyncStopped => 20,
@@ -200,13 +200,13 @@ const fn delay(kind: ConditionKind) -> Duration {
     })
 }
 
-/// Whether every caller may learn that an agent has it, because it can keep the agent from verifying tokens.
+/// Whether any caller may see this kind of condition, because it can keep the agent from verifying tokens.
 pub const fn is_public(kind: ConditionKind) -> bool {
     isolates(kind) || matches!(kind, ConditionKind::CertificateInvalid | ConditionKind::AddressLost)
 }
 
-/// Whether it keeps the agent from a working cluster. It is not written to the catalog, where it would arrive only once
-/// it is over.
+/// Whether this kind of condition cuts the agent off from a working cluster. Such conditions are not written to the
+/// catalog, where they would arrive only after they have ended.
 pub const fn isolates(kind: ConditionKind) -> bool {
     use ConditionKind as Kind;
     matches!(

@@ -7,15 +7,15 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// Begins the text of a refusal for a missing permission. Other agents send no other sign of the cause.
+/// Prefix of the error for a missing permission. Errors from other agents can be recognized only by this text.
 pub const PERMISSION_DENIED: &str = "Permission denied";
-/// Ends the text of a refusal for an unknown token.
+/// Suffix of the error for an unknown token.
 pub const TOKEN_NOT_FOUND: &str = "ACL not found";
 
 /// Permissions that are cheap to clone and compare, so that equal reads with equal permissions can share one response.
 #[derive(Clone, Debug, Default)]
 pub struct Permissions(
-    /// With a hash of the permissions; `None`: everything is allowed.
+    /// The permissions and their hash; `None` if everything is allowed.
     Option<(Arc<Rights>, u64)>,
 );
 
@@ -25,7 +25,7 @@ impl Permissions {
         Rights::new(false, &[]).into()
     }
 
-    /// `None` if everything is allowed.
+    /// The permissions that are granted; `None` if everything is allowed.
     pub fn rights(&self) -> Option<&Rights> {
         self.0.as_ref().map(|(rights, _)| &**rights)
     }
@@ -129,12 +129,12 @@ impl Caller {
         }
     }
 
-    /// Whether `down_policy` has decided, because no server has resolved the token.
+    /// Whether the permissions come from `down_policy`, because no server has resolved the token.
     pub fn is_unresolved(&self) -> bool {
         matches!(self.who, Principal::Token(accessor) if accessor.is_nil())
     }
 
-    /// Whether responses tell this caller that ACLs have filtered them. As in Consul, anonymous callers are not told.
+    /// Whether this caller is told when ACLs have filtered a response. As in Consul, anonymous callers are not.
     pub fn hears_of_filters(&self) -> bool {
         self.who != Principal::Anonymous
     }

@@ -8,12 +8,12 @@ use lictor_catalog::model::Secret;
 use serde_json::Value;
 use uuid::Uuid;
 
-/// The issuer of signed invitations. JWTs of other issuers can be used again, as in Consul.
+/// The `iss` claim of signed invitations. As in Consul, JWTs of other issuers are not limited to one use.
 pub const ISSUER: &str = "lictor";
 const GROUP_PREFIX: &str = "lictor:group:";
 const NODE_PREFIX: &str = "lictor:node:";
 
-/// What an introduction claims to be. Only a server can verify it.
+/// The kind of invitation that an `intro_token` claims to be. Only a server can verify the claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InvitationKind<'a> {
     /// The secret of a stored invitation for this group.
@@ -22,14 +22,14 @@ pub enum InvitationKind<'a> {
     Node,
     /// A JWT for one node.
     Signed {
-        /// The JWT without its signature. ECDSA signatures are malleable, so a holder could derive a second valid one.
+        /// The JWT without its signature, which cannot identify it: anyone can derive a second valid ECDSA signature.
         content: &'a str,
         expires_s: u64,
     },
 }
 
 impl<'a> InvitationKind<'a> {
-    /// `None` if it is no invitation.
+    /// Classifies an `intro_token`; `None` if it is not an invitation.
     pub fn of(token: &'a str) -> Option<Self> {
         if let Some(rest) = token.strip_prefix(GROUP_PREFIX) {
             return Some(Self::Group(rest.split_once(':')?.0));

@@ -1,4 +1,4 @@
-//! Validates bearer tokens with the help of their issuers, and limits what anonymous logins can cause there.
+//! Validates bearer tokens against their issuers, and limits the load that unauthenticated logins put on an issuer.
 
 use super::jwks::{FETCH_INTERVAL, FetchError, KeyCache, KeySource};
 use super::jwt::{Claims, Jwt, JwtError, JwtValidator};
@@ -43,7 +43,7 @@ pub struct Issuers {
 #[derive(Debug, Default)]
 struct JwtIssuer {
     cache: Arc<KeyCache>,
-    /// The logins that wait for a running fetch.
+    /// The logins that wait for a running fetch of the issuer's keys.
     waiters: Waiters,
     /// The logins that wait until the next fetch may start.
     delayed: Waiters,
@@ -89,7 +89,7 @@ impl Issuers {
         let is_verified = || cache.keys(self.transport.now()).is_some_and(|keys| jwt.is_signed_by(&keys));
         if !(cache.is_fresh(self.transport.now(), trust.cache_duration()) && is_verified()) {
             let mut fetch = cache.refresh(source, &self.transport);
-            // Its key may be newer than the last fetch. These logins have their own limit, since anyone can cause them.
+            // The token's key may be newer than the last fetch. Anyone can cause this wait, so it has its own limit.
             if fetch.is_none()
                 && cache.failure().is_none()
                 && !is_verified()
@@ -161,7 +161,7 @@ impl Waiters {
     }
 }
 
-/// The end of the current second, and the number of reviews in it.
+/// A rate limiter for token reviews: the end of the current second, and the number of reviews in it.
 #[derive(Debug, Default)]
 struct Rate(Mutex<(Instant, u32)>);
 

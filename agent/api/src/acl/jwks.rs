@@ -84,7 +84,7 @@ struct State {
     keys: Option<(Arc<KeySet>, Instant)>,
     /// When the last fetch for a login ended.
     attempted: Option<Instant>,
-    /// Why that fetch failed.
+    /// Why the last fetch failed, if it did.
     failure: Option<FetchError>,
     running: Option<Fetch>,
 }
@@ -100,7 +100,7 @@ impl KeyCache {
         state.failure = None;
     }
 
-    /// The keys, however the last fetch went.
+    /// The cached keys, even if the last fetch failed; `None` once they are older than `STALE_MAX`.
     pub(super) fn keys(&self, now: Instant) -> Option<Arc<KeySet>> {
         self.lock().keys.clone().filter(|(_, fetched)| now.since(*fetched) < STALE_MAX).map(|(keys, _)| keys)
     }
@@ -125,7 +125,7 @@ impl KeyCache {
         let fetch = Arc::clone(self).update(source.clone(), Arc::clone(transport)).boxed().shared();
         state.running = Some(fetch.clone());
         drop(state);
-        // Otherwise the holder of a removed key could cancel every fetch.
+        // Fetch in a separate task. Otherwise, a client with a removed key could cancel every fetch to keep it cached.
         transport.spawn(fetch.clone().boxed());
         Some(fetch)
     }

@@ -17,7 +17,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Lifetime in seconds of a token that does not say when it begins or ends.
+/// Default leeway in seconds: the lifetime assumed for a token that lacks its start or expiry time.
 const LEEWAY: i64 = 150;
 /// Allowed clock difference in seconds.
 const SKEW: i64 = 60;
@@ -111,7 +111,7 @@ pub struct Claims {
 /// A well-formed token, not yet verified.
 pub(super) struct Jwt<'a> {
     signed: Signed<'a>,
-    /// In base64.
+    /// The claims in base64.
     payload: &'a str,
 }
 
@@ -166,11 +166,11 @@ fn decode_json(part: &str) -> Result<Value, JwtError> {
 /// Validates JWTs by the configuration of an auth method.
 #[derive(Debug)]
 pub struct JwtValidator {
-    /// Empty if they come from `source`.
+    /// The configured public keys; empty if keys are fetched from `source`.
     keys: KeySet,
     source: Option<KeySource>,
     cache_duration: Duration,
-    /// Empty: any.
+    /// The accepted signature algorithms; empty to accept any.
     algorithms: Vec<String>,
     audiences: Vec<String>,
     issuer: String,
@@ -178,7 +178,7 @@ pub struct JwtValidator {
     expiration_leeway: i64,
     not_before_leeway: i64,
     skew: i64,
-    /// Names by claim.
+    /// `ClaimMappings`: for each claim, the name under which binding rules see it.
     values: BTreeMap<String, String>,
     lists: BTreeMap<String, String>,
 }
@@ -198,7 +198,7 @@ impl JwtValidator {
         let object = Object::of(config)?;
         check_fields(&object)?;
 
-        // As in Consul, one text stands for a list.
+        // As in Consul, a single string is accepted in place of a list.
         let texts = |name| match object.get(name) {
             Some(Value::String(text)) => Ok(vec![text.clone()]),
             _ => object.strings(name),
@@ -279,7 +279,7 @@ impl JwtValidator {
     pub(super) fn check(&self, jwt: &Jwt<'_>, unix_s: u64) -> Result<Claims, JwtError> {
         let claims = decode_json(jwt.payload)?;
         let bound = Some(self.issuer.as_str()).filter(|issuer| !issuer.is_empty());
-        // Google's ID tokens may name it without the scheme.
+        // Google's ID tokens may name their issuer without `https://`.
         let provider = self
             .provider()
             .filter(|url| *url != "https://accounts.google.com" || claims["iss"] != "accounts.google.com");
@@ -332,7 +332,7 @@ impl JwtValidator {
         let audiences = audiences.ok_or(JwtError::Claims("aud must be a string or a list of strings"))?;
         if self.audiences.is_empty() && !audiences.is_empty() {
             return Err(JwtError::Claims(match self.provider() {
-                // Consul accepts any audience there, and so the JWTs of the provider's other applications.
+                // With OIDC discovery Consul accepts any audience, even that of the provider's other applications.
                 Some(_) => {
                     "audience claim found in JWT but no audiences are bound: set BoundAudiences in the auth method"
                 }
@@ -345,8 +345,8 @@ impl JwtValidator {
         Ok(())
     }
 
-    /// The claims that the auth method names, by those names. One that cannot be converted is an error: left out, it
-    /// would pass a negative selector.
+    /// Extracts the mapped claims under their configured names. A claim that cannot be converted is an error, because
+    /// omitting it would satisfy a negated selector.
     fn map_claims(&self, claims: &Value) -> Result<Claims, JwtError> {
         let claim = |path: &str| {
             let found = if path.starts_with('/') { claims.pointer(path) } else { claims.get(path) };
@@ -409,7 +409,7 @@ impl Signer {
         pem::wrapped("PRIVATE KEY", &self.private_der)
     }
 
-    /// The key by which others verify the tokens.
+    /// The public key that verifies the tokens, in PEM.
     pub fn public_pem(&self) -> String {
         pem::wrapped("PUBLIC KEY", &self.public_der)
     }
@@ -440,7 +440,7 @@ fn check_fields(object: &Object<'_>) -> Result<(), JwtConfigError> {
     if problems.is_empty() { Ok(()) } else { Err(JwtConfigError::Undecoded(problems)) }
 }
 
-/// Names by claim. No two claims may have one name.
+/// Reads a map from claims to names. Two claims may not map to the same name.
 fn mappings(object: &Object<'_>, field: &'static str) -> Result<BTreeMap<String, String>, JwtConfigError> {
     let mappings = object.string_map(field)?;
     let mut names: Vec<&String> = mappings.values().collect();

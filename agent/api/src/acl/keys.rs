@@ -83,7 +83,7 @@ impl Key {
             reader.read_sequence(|reader| {
                 let (algorithm, curve) = reader.next().read_sequence(|reader| {
                     let algorithm = reader.next().read_oid()?;
-                    // A curve, nothing, or the null of RSA.
+                    // The algorithm's parameters: a curve's OID, absent, or NULL for RSA.
                     let parameters = reader.read_optional(|reader| reader.read_der())?.unwrap_or_default();
                     Ok((algorithm, yasna::parse_der(&parameters, |reader| reader.read_oid()).ok()))
                 })?;
@@ -153,7 +153,7 @@ impl Key {
     }
 }
 
-/// ring lacks this curve.
+/// Verifies a P-521 signature with the `p521` crate, because ring lacks this curve.
 fn verify_p521(key: &[u8], signed: &Signed<'_>) -> Result<(), p521::ecdsa::Error> {
     let signature = p521::ecdsa::Signature::from_slice(&signed.signature)?;
     p521::ecdsa::VerifyingKey::from_sec1_bytes(key)?.verify(signed.message, &signature)

@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 const FIELDS: [&str; 3] = ["Host", "CACert", "ServiceAccountJWT"];
-/// On a service account, it replaces the account's name in binding rules.
+/// The annotation of a service account that replaces the account's name in binding rules.
 const NAME_ANNOTATION: &str = "consul.hashicorp.com/service-name";
 /// Maximum number of characters that are quoted from the API server's reason for a refusal.
 const REASON_MAX: usize = 200;
@@ -65,7 +65,7 @@ pub struct ServiceAccount {
 pub struct Kubernetes {
     pub(super) endpoint: Endpoint,
     reviewer: Secret,
-    /// When that token expires, in Unix seconds.
+    /// When lictor's own token (`ServiceAccountJWT`) expires, in Unix seconds.
     expiry: Option<u64>,
 }
 
@@ -104,7 +104,7 @@ impl Kubernetes {
         self.expiry.is_some_and(|expiry| expiry <= unix_s)
     }
 
-    /// Names an expired token as the cause of a failed review. The API server's clock decides whether it fails.
+    /// Attributes a failed review to the expiry of `ServiceAccountJWT`, if it has expired by the local clock.
     pub(super) fn explain(&self, error: ReviewError, unix_s: u64) -> ReviewError {
         match error {
             ReviewError::Review(cause) if self.has_expired(unix_s) => ReviewError::Expired(cause),

@@ -45,7 +45,7 @@ pub fn permit_change(change: &Change, local: &LocalView, permissions: &dyn Autho
         Change::ServiceMaintenance(id, _) if id.is_empty() => Ok(()),
         Change::ServiceMaintenance(id, _) | Change::Drain(Drain { service_id: id, .. }) | Change::EndDrain(id) => {
             needs.of_service(id)?;
-            // Another service may have a check with that ID.
+            // The ID of the maintenance check may already belong to a check of another service.
             needs.of_check(&CheckId::maintenance_of(id))
         }
     }
@@ -83,7 +83,7 @@ impl Needs<'_> {
         services.get(id).or_else(|| services.values().find(|service| folded(&service.id) == folded(id)))
     }
 
-    /// An ID that marks maintenance also needs write permission on the node, the instance or else the service that it names.
+    /// Authorizes the ID of a new check. An ID reserved for maintenance also needs write permission on what it names.
     fn check_id(&self, check: &CheckSpec) -> Decision {
         match check.id.foreign_maintenance(&check.service_id) {
             Some("") => self.node()?,

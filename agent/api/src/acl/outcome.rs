@@ -1,4 +1,4 @@
-//! The outcomes of denied commands, and the ids and secrets that the proposer adds to ACL commands.
+//! Builds the outcomes of denied commands, and generates IDs and secrets for ACL commands before they are proposed.
 
 use super::{Caller, TokenError, digest};
 use lictor_catalog::acl::{Denied, Right};

@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 /// Maximum number of cached tokens. When it is reached, a client agent evicts the older half, and a server all.
 const CACHED_MAX: usize = 16_384;
-/// Maximum length of a secret in bytes. A longer one is unknown, without asking anyone.
+/// Maximum length of a secret in bytes. A longer secret is rejected as unknown, without a lookup.
 const SECRET_MAX: usize = 1024;
 
 /// SHA-256 of a secret, by which its token is found.
@@ -47,9 +47,10 @@ struct TokenCache {
     /// On a client agent: when each token was last confirmed not to exist, by digest. A response from an older state
     /// must not bring it back.
     deleted: HashMap<[u8; 32], Instant>,
-    /// The same for all tokens at once: the time of a restore, or the latest time that was evicted from `deleted`.
+    /// Responses from a state before this time are not cached, for any token. It is the time of a restore, or the
+    /// latest time that was evicted from `deleted`.
     revoked: Instant,
-    /// By secret; on a client agent with the time at which a leader last confirmed each.
+    /// The callers by secret. On a client agent, each has the time at which a leader last confirmed its token.
     callers: HashMap<String, (Arc<Caller>, Instant)>,
 }
 
@@ -95,7 +96,7 @@ pub struct TokenResolver {
     /// The agent's tokens as last configured, without changes made through the API.
     configured: RwLock<AgentTokens>,
     cache: RwLock<TokenCache>,
-    /// The default policy in the servers' last response; `deny` before the first. A server has its own.
+    /// Whether the servers last reported the default policy `allow`; false at first. A server uses its own setting.
     are_servers_open: AtomicBool,
 }
 
@@ -138,7 +139,7 @@ impl TokenResolver {
         &self.config
     }
 
-    /// Whether what no rule covers is allowed: as configured, or else as the servers have last said.
+    /// Whether the default policy is `allow`: as configured, or else as the servers last reported.
     pub fn allows_by_default(&self) -> bool {
         match self.config.enabled && !self.config.has_policy {
             true => self.are_servers_open.load(Relaxed),
@@ -283,7 +284,7 @@ impl TokenResolver {
         Some((caller, fresh))
     }
 
-    /// Whether this client agent has a token's permissions, or has learnt that it is gone.
+    /// Whether this client agent has cached a token's permissions, or the fact that the token does not exist.
     pub fn knows(&self, secret: &str) -> bool {
         let cache = read(&self.cache);
         cache.callers.contains_key(secret) || cache.deleted.contains_key(&digest(secret))
@@ -308,8 +309,9 @@ impl TokenResolver {
         write(&self.cache).insert(secret, response, now)
     }
 
-    /// Caches a server's response to a request sent at `requested`, from a state of this age, unless the cache has a
-    /// newer one. `None`: the response is too old to use, and `down_policy` decides.
+    /// Caches a server's response about a token, unless the cache has a newer one. The request was sent at `requested`,
+    /// and `age` is that of the server's state. Returns `None` if the response is too old, so that `down_policy`
+    /// applies.
     pub fn admit(
         &self,
         secret: &str,
@@ -329,14 +331,14 @@ impl TokenResolver {
             // A later request has overtaken this one. The response is current enough to use, but not to cache.
             _ if age.is_zero() => response.map(|token| Arc::new(token.into())),
             Some((caller, _)) if caller.expires_ms.is_none_or(|end| now_ms < end) => Ok(caller),
-            // It may be a token that is known to be gone.
+            // The response is older than what the cache knows, so the token may have been deleted since.
             _ => Err(TokenError::Unknown),
         };
         (caller.is_err() || age <= self.config.ttl || self.config.down != DownPolicy::Deny).then_some(caller)
     }
 
-    /// Takes the evidence that no ACL has changed between these times. It confirms a token that was resolved meanwhile,
-    /// unless that has expired by the server's date.
+    /// Marks a cached token as confirmed at `confirmed`, given that no ACL has changed since `unchanged_since`. Does
+    /// nothing if the token was last confirmed before that, or has expired by the server's clock (`server_ms`).
     pub fn renew(&self, secret: &str, unchanged_since: Instant, confirmed: Instant, server_ms: u64) {
         if let Some((caller, at)) = write(&self.cache).callers.get_mut(secret)
             && *at >= unchanged_since
@@ -359,7 +361,7 @@ impl TokenResolver {
         expired.into_keys().collect()
     }
 
-    /// Drops all cached tokens, because a state that was confirmed at this time has replaced the catalog.
+    /// Drops all cached tokens after the catalog was replaced. `confirmed`: when a leader confirmed the new state.
     pub fn invalidate(&self, confirmed: Instant) {
         *write(&self.cache) = TokenCache { revoked: confirmed, ..TokenCache::default() };
     }

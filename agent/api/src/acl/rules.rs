@@ -17,7 +17,7 @@ pub enum RulesError {
     Shape(String, &'static str),
     #[error("Invalid {0} policy: {1:?}")]
     Word(&'static str, String),
-    /// The rule is shown as Consul shows it.
+    /// A named rule has an invalid level. The message prints the rule as Consul's Go struct.
     #[error("Invalid {kind} policy: &acl.{rule}{{{named}:{name:?}, Policy:{level:?}}}: use read, write or deny")]
     Named { kind: String, rule: &'static str, named: &'static str, name: String, level: String },
     #[error(
@@ -42,7 +42,7 @@ pub fn parse(text: &str) -> Result<Vec<Rule>, RulesError> {
     Rules::parse(text).map(|parsed| parsed.rules)
 }
 
-/// Words of other editions and releases of Consul, and of its guides, that its community edition ignores.
+/// Keywords that Consul's community edition ignores. They come from other editions, releases and Consul's guides.
 const IGNORED_WORDS: [&str; 5] = ["coordinate", "identity", "namespace", "partition", "sentinel"];
 
 /// A parsed policy.
@@ -114,7 +114,7 @@ impl Rules {
                     written_once(tree, word)?;
                     let level =
                         value.as_str().ok_or_else(|| RulesError::Shape(kind.clone(), "a text: read, write or deny"))?;
-                    // An empty one counts as none.
+                    // An empty level means that there is no rule.
                     if !level.is_empty() {
                         let known = level_of(resource, level);
                         let level = known.ok_or_else(|| RulesError::Word(resource.word(), level.to_owned()))?;
@@ -127,7 +127,7 @@ impl Rules {
         Ok(parsed)
     }
 
-    /// Adds the rule in one block, and for services the one about intentions.
+    /// Adds the rule of one block such as `service "web" { … }`, and a service's `intentions` rule.
     fn add_block(
         &mut self,
         kind: &str,
@@ -151,7 +151,7 @@ impl Rules {
 
         let known = level_of(resource, level);
         let level = known.ok_or_else(|| match self.ignored.last() {
-            // It is probably the misspelt `policy`.
+            // The block has no `policy`, so the unknown field is probably a misspelling of it.
             Some(Ignored::Field { field, .. }) if level.is_empty() && body.contains_key(field) => {
                 RulesError::Field { kind: kind.to_owned(), field: field.clone() }
             }
@@ -172,7 +172,7 @@ impl Rules {
     }
 }
 
-/// The level that a word names. Only keys can be listed.
+/// Parses an access level such as `read`. `list` is valid only for keys.
 fn level_of(resource: Resource, word: &str) -> Option<Level> {
     Level::named(word).filter(|level| *level != Level::List || resource == Resource::Key)
 }
@@ -193,7 +193,7 @@ fn written_once(map: &Map<String, Value>, word: &str) -> Result<(), RulesError> 
     }
 }
 
-/// What Consul's messages call a rule, and its name.
+/// The Go type of a rule and the field that holds its name, as Consul's error messages print them.
 const fn consul_names(resource: Resource) -> (&'static str, &'static str) {
     match resource {
         Resource::Agent => ("AgentRule", "Node"),

@@ -29,7 +29,7 @@ pub trait Transport: Debug + Send + Sync {
 
     fn now(&self) -> Instant;
 
-    /// Without it, a login fails instead of waiting for the next fetch of keys.
+    /// Sleeps. The default returns at once, so that a login fails instead of waiting for the next fetch of keys.
     fn sleep(&self, _duration: Duration) -> BoxFuture<'_, ()> {
         Box::pin(async {})
     }
@@ -45,11 +45,11 @@ pub struct Request {
     pub body: Option<Secret>,
 }
 
-/// A URL, and the CAs that may vouch for it.
+/// A URL, and the CAs that verify its server.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Endpoint {
     pub url: String,
-    /// PEM; empty for the CAs of the system.
+    /// The CA certificates in PEM; empty to use the system's.
     pub ca: String,
 }
 

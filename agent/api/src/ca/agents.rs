@@ -33,10 +33,10 @@ pub struct PemPair {
 /// The parameters of a new CA.
 #[derive(Clone, Debug, Default)]
 pub struct CaOptions {
-    /// Empty for a name with the serial number.
+    /// The common name; empty to derive one from the serial number.
     pub name: String,
     pub days: u32,
-    /// The only domains that it may sign for; any if empty.
+    /// The only domains that the CA may sign for; empty to allow any.
     pub domains: Vec<String>,
     pub trust_domain: Option<Uuid>,
 }
@@ -44,11 +44,11 @@ pub struct CaOptions {
 /// The parameters of a new certificate.
 #[derive(Clone, Debug, Default)]
 pub struct CertificateOptions {
-    /// The first one is also its common name.
+    /// The DNS names. The first is also the common name.
     pub names: Vec<String>,
     pub addresses: Vec<IpAddr>,
     pub days: u32,
-    /// Whether it is for agents, which are servers to some and clients to others.
+    /// Whether the certificate is for agents, which use it both as TLS servers and as TLS clients.
     pub for_agents: bool,
 }
 
@@ -117,13 +117,13 @@ pub fn generate_ca(options: &CaOptions, unix_s: u64) -> Result<PemPair, SigningE
     Ok(PemPair { certificate: pem::certificate(certificate.der()), key: pem::key(&private) })
 }
 
-/// Generates a CA, and its certificate as signed by `old`. A peer that trusts `old` accepts a chain that includes the latter.
+/// Generates a CA, and its certificate cross-signed by `old`, with which peers that trust only `old` accept the new CA.
 pub fn generate_successor(old: &PemPair, days: u32, unix_s: u64) -> Result<(PemPair, String), SigningError> {
     let options = CaOptions { days, ..CaOptions::default() };
     let new = generate_ca(&options, unix_s)?;
     let (root, issuer) = issuer_of(old)?;
     let cross_signed = issuer.cross_sign(ca_params(&options, unix_s)?, &der(&new.certificate))?;
-    // A CA of the operator's may have a path length of 0.
+    // Verify a trial certificate, because the old CA's path length limit may be 0.
     let trial = certify(&CertificateOptions { days, ..CertificateOptions::default() }, &new, unix_s)?;
     verify_chain(&root, &der(&trial.certificate).to_vec().into(), std::slice::from_ref(&cross_signed), unix_s)?;
     Ok((new, pem::certificate(&cross_signed)))
@@ -138,7 +138,7 @@ fn issuer_of(authority: &PemPair) -> Result<(CertificateDer<'static>, Issuer), S
     with_issuer(authority, |root, issuer| Ok((root.clone(), issuer)))
 }
 
-/// The first success with a CA certificate that belongs to the key.
+/// Calls `attempt` with each certificate of `authority` that matches its key, and returns the first success.
 fn with_issuer<T>(
     authority: &PemPair,
     attempt: impl Fn(&CertificateDer<'static>, Issuer) -> Result<T, SigningError>,

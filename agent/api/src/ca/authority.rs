@@ -34,7 +34,7 @@ pub struct Certificate {
     pub uri: String,
     pub serial: Vec<u8>,
     pub der: Vec<u8>,
-    /// In seconds since 1970.
+    /// The start of the validity period, in Unix seconds.
     pub not_before: u64,
     pub not_after: u64,
 }
@@ -48,10 +48,10 @@ pub struct Key {
     pub private: Vec<u8>,
 }
 
-/// The serial number of a cluster's first root. That of earlier releases is 1, and keeps the name that they gave it.
+/// The serial number of a cluster's first root. Earlier releases used 1; such a root keeps its original subject name.
 pub const FIRST_SERIAL: u64 = 2;
 
-/// The name of a cluster in certificates.
+/// The SPIFFE trust domain with this ID, which names a cluster in certificates.
 pub(crate) fn trust_domain(id: Uuid) -> String {
     format!("{id}.consul")
 }
@@ -79,7 +79,7 @@ pub(super) fn self_signed(
     params.not_after = date(not_after);
     params.serial_number = Some(serial.into());
     if serial > FIRST_SERIAL {
-        // Some verifiers take a cross-signed root for self-signed if it has its issuer's name.
+        // Give each root its own name: some verifiers treat a certificate with its issuer's name as self-signed.
         params.distinguished_name.push(DnType::OrganizationalUnitName, format!("root {serial}"));
     }
 
@@ -138,7 +138,7 @@ pub fn import(trust_domain: Uuid, certificate: &str, key: &str) -> Result<Author
     Ok(Authority { key: Bytes::copy_from_slice(key.pkcs8()), ..root })
 }
 
-/// As [`import`], for a root that only verifies. `None` if the text holds no certificate.
+/// As [`import`], for a root without its private key, which can only verify. `None` if the text holds no certificate.
 pub fn without_key(trust_domain: Uuid, certificate: &str) -> Option<Authority> {
     let certificate = der(certificate);
     let (not_before, not_after) = super::agents::validity(&certificate)?;
@@ -147,7 +147,7 @@ pub fn without_key(trust_domain: Uuid, certificate: &str) -> Option<Authority> {
     Some(Authority { trust_domain, id, key_id, not_before, not_after, certificate, ..Authority::default() })
 }
 
-/// The first certificate of a text in PEM, or nothing.
+/// The first certificate of a PEM text in DER; empty if there is none.
 pub fn der(pem: &str) -> Bytes {
     lictor_pki::certificates(pem.as_bytes()).first().map(|der| Bytes::copy_from_slice(der)).unwrap_or_default()
 }
@@ -198,8 +198,8 @@ pub fn certify(
     Ok(Certificate { service: service.to_owned(), uri, serial, der, not_before, not_after })
 }
 
-/// Signs a certificate, in DER, for a client agent with this public key. Beside its own machine it is valid for these
-/// names and addresses.
+/// Signs a certificate, in DER, for a client agent with this public key. It is valid for `localhost`, the loopback
+/// addresses, and the given names and addresses.
 ///
 /// # Errors
 /// When a name cannot stand in a certificate.
@@ -236,7 +236,7 @@ pub fn certify_agent(
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Holder {
     Service,
-    /// A client agent that has got it from the servers.
+    /// A client agent, which received the certificate from the servers.
     Agent,
     /// A root, or a certificate that a cluster's own CA has not signed.
     Other,
@@ -283,7 +283,7 @@ pub fn generate() -> Result<Key, Error> {
     Ok(Key { public, private })
 }
 
-/// A P-256 key in SEC 1 form, made of its PKCS #8 envelope, which some clients of Consul cannot read.
+/// Converts a P-256 private key from PKCS #8, which some clients of Consul cannot read, to SEC 1.
 pub(super) fn sec1(envelope: &[u8], public: &[u8]) -> Option<Vec<u8>> {
     /// A sequence with the version 1, and the header of a 32-byte string.
     const START: [u8; 7] = [0x30, 0x77, 2, 1, 1, 4, 32];

@@ -10,7 +10,7 @@ use uuid::Uuid;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 
-/// The common name of a cluster's root, before its trust domain.
+/// The prefix of a cluster root's common name. The trust domain follows it.
 pub(super) const ROOT_NAME: &str = "lictor ";
 
 /// The kind of peer that a certificate identifies. Reading it verifies nothing: the certificate must be verified
@@ -37,7 +37,7 @@ pub struct AgentIdentity {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenBinding {
     accessor: Uuid,
-    /// Unix time in ms, so that a server that lags does not take a new token for deleted.
+    /// When the token was created, in Unix ms. It keeps a lagging server from mistaking a new token for a deleted one.
     created_ms: u64,
 }
 
@@ -59,7 +59,7 @@ impl fmt::Display for TokenBinding {
 }
 
 impl AgentIdentity {
-    /// `as_of_ms`: the Unix time at which a leader last confirmed `store`.
+    /// Whether the certificate's token was deleted. `as_of_ms`: the Unix time at which a leader last confirmed `store`.
     pub fn is_revoked(&self, store: &Store, as_of_ms: u64) -> bool {
         self.token.is_some_and(|token| token.created_ms < as_of_ms && store.acl().token(token.accessor).is_none())
     }
@@ -96,7 +96,7 @@ fn uris<'a>(certificate: &'a X509Certificate<'_>) -> impl Iterator<Item = &'a st
     names.filter_map(|name| if let GeneralName::URI(uri) = name { Some(*uri) } else { None })
 }
 
-/// Consul signs a URI in its trust domain, `<uuid>.consul`, and that of an agent in any domain.
+/// Whether Consul signs this SPIFFE URI: one in a trust domain `<uuid>.consul`, or an agent's in any domain.
 fn is_of_consul(uri: &str) -> bool {
     let uri = percent_decode_str(uri).decode_utf8_lossy().to_lowercase();
     let Some(rest) = uri.strip_prefix("spiffe:") else { return false };

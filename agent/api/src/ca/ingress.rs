@@ -11,7 +11,7 @@ use lictor_config::Resolved;
 pub fn dns_names(store: &Store, config: &Resolved, service: &str) -> Vec<String> {
     let entry = store.config_entries().get(Kind::IngressGateway, service).map(|row| &*row.entry);
     let Some(ConfigEntry::IngressGateway(gateway)) = entry else { return Vec::new() };
-    // Entries are found in any case, but tokens are checked against the exact name.
+    // The lookup ignores case, but ACLs authorize the exact name, so require an exact match.
     if gateway.name != service {
         return Vec::new();
     }

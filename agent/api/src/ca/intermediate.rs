@@ -16,6 +16,8 @@ pub struct IntermediateKey {
     pub private: Bytes,
 }
 
+/// Generates a key on P-256.
+///
 /// # Errors
 /// If the system's random number generator fails.
 pub fn generate() -> Result<IntermediateKey, Error> {
@@ -31,7 +33,7 @@ impl IntermediateKey {
     }
 }
 
-/// The store's signer, with leaves that do not outlast it if it is an intermediate.
+/// A copy of `signer` whose leaf certificates expire no later than it does, if it is an intermediate CA.
 pub fn limited(signer: &Authority, store: &lictor_catalog::Store, unix_s: u64) -> Authority {
     let mut signer = signer.clone();
     if !store.intermediates().is_empty() {
@@ -46,7 +48,7 @@ pub fn limited(signer: &Authority, store: &lictor_catalog::Store, unix_s: u64) -
 /// # Errors
 /// When the parent's private key is invalid.
 pub fn sign(parent: &Authority, datacenter: &str, key: &[u8], unix_s: u64) -> Result<Authority, Error> {
-    // It is renewed at half its life, and must outlast the last leaf that it signs.
+    // An intermediate is renewed at half its lifetime, and must outlast the last leaf that it signs.
     let life = parent.signing.intermediate_life.max(parent.signing.leaf_life.saturating_mul(3));
     let not_before = unix_s.saturating_sub(SKEW);
     let not_after = unix_s.saturating_add(life.as_secs());

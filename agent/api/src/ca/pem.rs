@@ -17,7 +17,7 @@ pub fn key(sec1: &[u8]) -> String {
     wrapped("EC PRIVATE KEY", sec1)
 }
 
-/// Base64 in lines of 64.
+/// Encodes DER as a PEM block with this label.
 pub(crate) fn wrapped(label: &str, der: &[u8]) -> String {
     pem_rfc7468::encode_string(label, LineEnding::LF, der)
         .expect("the label is a constant, and the bytes fit in memory")

@@ -41,7 +41,7 @@ pub enum ProviderError {
     NotSelfIssued,
 }
 
-/// Whether Vault holds the key of the active root. Secondaries know that too.
+/// Whether Vault holds the key of the active root. This also works in secondary datacenters.
 pub fn is_vault(rotation: &Rotation) -> bool {
     serde_json::from_str::<Value>(&rotation.config).is_ok_and(|config| config[PROVIDER_KEY] == VAULT)
 }
@@ -54,7 +54,7 @@ pub fn stored(store: &Store) -> Result<VaultSettings, ProviderError> {
     store.ca_provider().and_then(|text| serde_json::from_str(text.reveal()).ok()).ok_or(ProviderError::NotStored)
 }
 
-/// Whether an intermediate must be renewed. One that lasts as long as its root cannot be improved.
+/// Whether the intermediate `signer` must be renewed: after half its lifetime, unless it lasts as long as its root.
 pub fn is_due(root: &Authority, signer: &Authority, unix_ms: u64) -> bool {
     let due = if signer.not_after < root.not_after { signer.not_before.midpoint(signer.not_after) } else { u64::MAX };
     !(signer.not_before..due).contains(&(unix_ms / 1000))
@@ -90,7 +90,7 @@ impl Ca<'_> {
         rotation::allows_intermediates(&root)?;
 
         let intermediate = self.intermediate(&session, &root).await?;
-        // A root that is in use may serve only Envoy, and must be able to get new credentials.
+        // Verify only a new root. The active one may work only with Envoy, which must not block new credentials.
         if active.is_none_or(|active| active.id != root.id) {
             rotation::verify_trial_leaf(&root, &intermediate.authority, self.unix_ms / 1000)?;
             if self.certifies_agents {
@@ -98,8 +98,8 @@ impl Ca<'_> {
             }
         }
 
-        // Signing has tested the credentials. Keep the current intermediate if it still fits: each new one pushes out
-        // one that may still be in use.
+        // Signing a new intermediate has tested the credentials. Prefer the current one if it is still suitable:
+        // storing another evicts an old one that may still be in use.
         let present = self.store.intermediates().last().filter(|Intermediate { root: id, authority }| {
             *id == root.id
                 && authority.signing.intermediate_life == root.signing.intermediate_life
@@ -143,7 +143,7 @@ impl Ca<'_> {
         Ok(MeshCommand::ConfigureCa(Box::new(self.cross_signed(update, false).await?)))
     }
 
-    /// Has a root in Vault sign its successor, and checks the length of the chains.
+    /// Has Vault cross-sign the new root if it holds the active one, and checks the roots' path length limits.
     async fn cross_signed(&self, mut update: CaUpdate, has_intermediate: bool) -> Result<CaUpdate, ProviderError> {
         let Some(active) = self.store.authority() else { return Ok(update) };
         let Some(successor) = &mut update.successor else { return Ok(update) };

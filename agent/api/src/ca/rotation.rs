@@ -10,7 +10,7 @@ use lictor_pki::{Issuer, KeyError, PrivateKey, TrustStore, UnixTime, Usage};
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Why there is no new root.
+/// Why a new root could not be created.
 #[derive(Debug, thiserror::Error)]
 pub enum RootError {
     #[error("error generating CA root certificate: PrivateKey: {0}")]
@@ -75,14 +75,14 @@ pub fn root(trust_domain: Uuid, settings: &CaSettings, serial: u64, unix_s: u64)
     Ok(root)
 }
 
-/// Verifies a leaf of `signer` as a proxy does that has only this root. A cross-signature would hide a failure until the
-/// previous root is retired.
+/// Signs a trial leaf with `signer`, and verifies it as a proxy that trusts only `root` would. Verifying through a
+/// cross-signature would hide a failure until the previous root is retired.
 pub(super) fn verify_trial_leaf(root: &Authority, signer: &Authority, unix_s: u64) -> Result<(), RootError> {
     let leaf = authority::certify(signer, "trial", "trial", &[], &authority::generate()?.public, unix_s)?.der;
     verify(root, signer, leaf, unix_s).map_err(|error| RootError::Unverifiable(lictor_pki::describe(&error)))
 }
 
-/// The same for the certificate of a client agent, which has more names.
+/// As `verify_trial_leaf`, for the certificate of a client agent, which has more names.
 pub(crate) fn verify_trial_agent(root: &Authority, signer: &Authority, unix_s: u64) -> Result<(), RootError> {
     let identity = AgentIdentity { node: "trial".to_owned(), token: None };
     let leaf = authority::certify_agent(signer, "trial", &identity, &[], &[], &authority::generate()?.public, unix_s)?;
@@ -104,13 +104,13 @@ pub(crate) fn update(
     forced: bool,
     unix_ms: u64,
 ) -> Result<CaUpdate, RootError> {
-    // A former secondary needs a root of its own, even with the same settings.
+    // A former secondary datacenter has no key for its root, so it needs a new root even with the same settings.
     let is_replaced = (forced && active.key.is_empty()) || !describes(settings, active)?;
     let successor = if is_replaced { Some(successor(active, settings, forced, unix_ms)?) } else { None };
     Ok(CaUpdate { signing: settings.signing.clone(), config: settings.written.clone(), forced, successor })
 }
 
-/// Settings are read back without their key, and writing those again must keep the root.
+/// Whether `settings` describe `root`. They may lack its key, since the API omits that when it returns them.
 fn describes(settings: &CaSettings, root: &Authority) -> Result<bool, RootError> {
     Ok(match (settings.root_certificate.is_empty(), settings.private_key.reveal()) {
         (false, _) if authority::der(&settings.root_certificate) != root.certificate => false,
@@ -136,7 +136,7 @@ pub(super) fn next_serial(active: &Authority) -> u64 {
     active.serial.max(authority::FIRST_SERIAL).saturating_add(1)
 }
 
-/// Unless it is `forced`, the active root signs the next.
+/// Makes `root` the successor of the active root, which cross-signs it unless the change is `forced`.
 pub(super) fn succession(
     active: &Authority,
     root: Authority,
@@ -155,12 +155,12 @@ pub(super) fn succession(
     Ok(Successor { predecessor: active.id.clone(), root, cross_signed, trust_predecessor_until_ms: unix_ms + overlap })
 }
 
-/// Checks that the chains of secondary datacenters, which are longer by one, are valid under this root.
+/// Checks that the root's path length limit allows an intermediate CA, as secondary datacenters need.
 pub fn allows_intermediates(root: &Authority) -> Result<(), RootError> {
     if path_length(root) == Some(0) { Err(RootError::NoIntermediates) } else { Ok(()) }
 }
 
-/// The same for a new root, also where it is cross-signed.
+/// As `allows_intermediates`, for the new root of an update and for the chain through its cross-signature.
 pub(crate) fn check_path_lengths(active: &Authority, update: &CaUpdate) -> Result<(), RootError> {
     let Some(Successor { root, cross_signed, .. }) = &update.successor else { return Ok(()) };
     allows_intermediates(root)?;

@@ -18,18 +18,18 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 use uuid::Uuid;
 
-/// A change of the settings needs the old login and the new one.
+/// Maximum number of cached logins. A change of the settings needs both the old login and the new one.
 const LOGINS_MAX: usize = 4;
 
 /// What the CA needs from the process.
 pub trait CaEnvironment: Debug + Send + Sync {
-    /// Returns the status and the body, within a bounded time and size. It follows one redirect, as a standby sends it.
+    /// Sends a request, and returns its status and body. Limits time and size, and follows one redirect (of a standby).
     fn send<'a>(
         &'a self,
         server: &'a VaultServer,
         request: VaultRequest<'a>,
     ) -> BoxFuture<'a, Result<(u16, Bytes), BoxError>>;
-    /// A small text file.
+    /// Reads a small text file.
     fn read_file(&self, path: &str) -> Result<String, BoxError>;
     /// Runs work that takes seconds, without delaying other tasks.
     fn compute(&self, work: &mut dyn FnMut());
@@ -37,11 +37,11 @@ pub trait CaEnvironment: Debug + Send + Sync {
 
 /// One request to Vault's HTTP API. It may hold credentials, so it is not `Debug`.
 pub struct VaultRequest<'a> {
-    /// Below `/v1/`.
+    /// The path below `/v1/`.
     pub path: &'a str,
     pub namespace: &'a str,
     pub token: &'a str,
-    /// `None` for a GET.
+    /// The JSON body; `None` for a GET.
     pub body: Option<Value>,
 }
 
@@ -91,7 +91,7 @@ impl Vault {
         lock(&self.logins)
     }
 
-    /// Renews the token if that is due, and logs in if there is no valid one.
+    /// Opens a session: renews the Vault token if that is due, or logs in if there is no valid token.
     pub async fn session<'a>(&'a self, settings: &'a VaultSettings) -> Result<Session<'a>, VaultError> {
         let credentials = settings.credentials.as_ref().ok_or(VaultError::NoCredentials)?;
         if settings.root_path.is_empty() {
@@ -129,17 +129,17 @@ impl Vault {
     }
 }
 
-/// Requests with a valid token.
+/// A client for Vault requests with a valid token.
 pub struct Session<'a> {
     vault: &'a Vault,
     settings: &'a VaultSettings,
     token: Secret,
-    /// `None` if it does not expire.
+    /// The token's lifetime; `None` if it does not expire.
     pub token_life: Option<Duration>,
 }
 
 impl Session<'_> {
-    /// A body that is not JSON becomes a string.
+    /// Sends a request, and returns the response as JSON. A body that is not JSON becomes a string.
     async fn send(&self, namespace: &str, path: String, body: Option<Value>) -> Result<Value, VaultError> {
         let server = &self.settings.server;
         let request =
@@ -182,7 +182,7 @@ impl Session<'_> {
         let token = self.auth("token/lookup-self", None).await?["data"].clone();
         let [left, life] = ["ttl", "creation_ttl"].map(|key| token[key].as_u64().unwrap_or(0));
         if token["renewable"] == true && left < life - life / 3 {
-            // It is valid even if this fails, and its end is reported.
+            // Ignore a failed renewal: the token is still valid, and its expiry is reported elsewhere.
             let _ = self.auth("token/renew-self", Some(json!({}))).await;
         }
         Ok(Self { token_life: (life > 0).then_some(Duration::from_secs(life)), ..self })
@@ -232,7 +232,7 @@ impl Session<'_> {
         if is_same { Ok(()) } else { Err(VaultError::OtherRoot(self.settings.root_path.clone())) }
     }
 
-    /// Only the key of `request` is used.
+    /// Has Vault sign an intermediate CA. Only the public key of the signing request `request` is used.
     pub async fn sign_intermediate(
         &self,
         root: &Authority,
@@ -260,7 +260,7 @@ impl Session<'_> {
     }
 }
 
-/// The names of a CA, as those of the built-in provider.
+/// The Vault parameters for a CA's subject and URI, which match those of the built-in provider.
 fn subject(trust_domain: Uuid, unit: &str) -> Value {
     json!({
         "common_name": format!("{ROOT_NAME}{trust_domain}"), "exclude_cn_from_sans": true, "ou": unit,

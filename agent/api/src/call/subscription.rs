@@ -16,23 +16,23 @@ pub enum Shape {
     Troubles,
     Changes,
     Members,
-    /// An object whose fields are the rows, as is [`Self::Names`].
+    /// The server state: an object whose fields are the rows, as in [`Self::Names`].
     State,
     Names,
 }
 
 impl Shape {
-    /// Whether its rows can change without a new index, so that it must be polled.
+    /// Whether the rows can change without a new index, so that the watch must be polled.
     pub const fn is_polled(self) -> bool {
         matches!(self, Self::Members | Self::State | Self::Troubles)
     }
 
-    /// Whether the order of its rows matters, so that they are always sent together.
+    /// Whether the order of the rows matters, so that they are always sent together.
     pub(crate) const fn is_ordered(self) -> bool {
         matches!(self, Self::Troubles | Self::Changes)
     }
 
-    /// Whether it changes with everything in the catalog, so that its changes are sent in batches.
+    /// Whether almost any change of the catalog affects the rows, so that their changes are sent in batches.
     pub const fn is_broad(self) -> bool {
         matches!(self, Self::Instances | Self::Troubles | Self::Changes)
     }
@@ -55,7 +55,7 @@ impl Position {
 /// One watch: a read that is repeated for the lifetime of the stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Watch {
-    /// The parameter that named it, as shown in events.
+    /// The query parameter that requested the watch, as shown in events.
     pub name: String,
     pub shape: Shape,
     pub read: Call,
@@ -72,6 +72,6 @@ impl Watch {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subscription {
     pub watches: Vec<Watch>,
-    /// The value of `Last-Event-ID`; `Some(None)` is an id that no agent has sent.
+    /// The parsed `Last-Event-ID`; `Some(None)` if it is malformed.
     pub last: Option<Option<Position>>,
 }

@@ -1,4 +1,4 @@
-//! Evaluations that are too large for the hub's own thread.
+//! Evaluations of blocking queries that are too large to run on the thread of the hub, where those queries wait.
 
 use super::find::{ReadResult, visible_part};
 use super::list::{self, EncodedList, ListRead};
@@ -18,7 +18,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Estimated size in bytes from which a result counts towards an agent's memory for responses.
+/// Estimated size in bytes from which a result counts against the agent's memory limit for responses.
 pub const BULK: usize = 4 << 20;
 /// Maximum memory for the last responses of watched lists, in bytes.
 const LISTS_MAX: usize = 128 << 20;
@@ -26,7 +26,7 @@ const LISTS_MAX: usize = 128 << 20;
 const HISTORIES_MAX: usize = 64 << 20;
 /// How long a list is kept after its last watcher has gone.
 const LIST_IDLE: Duration = Duration::from_secs(30);
-/// How long an unused history is kept: longer than a subscription's watch waits.
+/// How long a view's unused history is kept. This is longer than a subscription's watch can wait.
 const HISTORY_IDLE: Duration = Duration::from_secs(660);
 
 /// The sizes from which results are offloaded, and encoded in blocks.
@@ -39,7 +39,7 @@ pub struct Thresholds {
 }
 
 impl Thresholds {
-    /// The hub itself spends at most about a millisecond on a result.
+    /// The default thresholds, with which the hub's thread spends at most about a millisecond on a result.
     pub const DEFAULT: Self = Self { large: 256 << 10, block_rows: 64 };
     pub(super) const NEVER: Self = Self { large: usize::MAX, ..Self::DEFAULT };
 }
@@ -47,7 +47,7 @@ impl Thresholds {
 /// A queue of evaluations. Lanes run independently, so small results never wait behind large ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Lane {
-    /// Deltas for subscriptions, which barriers wait for.
+    /// Changes of the views that client agents subscribe to. Barriers wait for this lane to catch up.
     Deltas,
     Large,
     /// Evaluations that reserve memory before they run, and so may have to wait for it.
@@ -62,7 +62,7 @@ impl Lane {
     /// Maximum number of evaluations in progress.
     pub(super) const fn width(self) -> usize {
         match self {
-            // All readers of a view use its one history.
+            // One at a time, because all subscribers of a view share its history.
             Self::Deltas => 1,
             Self::Large | Self::Bulk | Self::Lists => 2,
         }
@@ -72,7 +72,7 @@ impl Lane {
         match subject {
             Subject::View { known: Some(_), .. } => Self::Deltas,
             Subject::Catalog(_) if size >= BULK && has_list => Self::Lists,
-            // Views are far smaller than JSON, and DNS waits for them.
+            // Subscribed views never use this lane: they are far smaller than JSON, and DNS waits for them.
             Subject::Catalog(_) if size >= BULK => Self::Bulk,
             _ => Self::Large,
         }
@@ -117,7 +117,7 @@ impl Evaluator {
         let filtered = recorder.left_out();
         let encode = || result.encode(encoding, &self.datacenter);
         let hashed = (watched && needs_print(key, filtered)).then(encode);
-        // Gateways watch only the list of services, and read the instances again when it returns.
+        // Also hash the instances' index: gateways watch only the service list, and then read the instances.
         let lists_services =
             matches!(subject, Subject::Catalog(Query::Services { .. })) || matches!(encoding.form, Form::Names { .. });
         let instances = lists_services.then(|| view.store.instances_index());
@@ -137,7 +137,7 @@ impl Evaluator {
     }
 }
 
-/// The work for one group. Run it on any thread, and pass the result to [`super::Hub::evaluated`].
+/// The evaluation of one query for all its waiters. Run it on any thread; pass the result to [`super::Hub::evaluated`].
 #[derive(Debug)]
 #[must_use]
 pub struct Evaluation {
@@ -146,9 +146,9 @@ pub struct Evaluation {
     pub(super) key: Key,
     pub(super) view: Arc<View>,
     pub(super) size: usize,
-    /// An index at which no member needs a response.
+    /// An index that all waiters have seen, so that a result at this index need not be encoded.
     pub(super) seen: Option<Index>,
-    /// Whether a member has seen an earlier response, and so will probably ask again.
+    /// Whether a waiter has seen an earlier response, and so will probably repeat the query.
     pub(super) watched: bool,
     pub(super) started: Instant,
     pub(super) evaluator: Arc<Evaluator>,
@@ -160,7 +160,7 @@ pub(super) struct Outcome {
     pub(super) index: Index,
     pub(super) filtered: bool,
     pub(super) content_hash: Option<u64>,
-    /// `None` if no member needed it.
+    /// The encoded result; `None` if no waiter needed it.
     pub(super) encoded: Option<Encoded>,
 }
 
@@ -177,14 +177,14 @@ impl Outcome {
 #[must_use]
 pub struct Evaluated {
     pub(super) evaluation: Evaluation,
-    /// `None` after a panic.
+    /// The result; `None` if the evaluation panicked.
     pub(super) outcome: Option<Outcome>,
-    /// The body for the members, if it is not the one for the cache.
+    /// The body to send to the waiters, if `wrap_body` has replaced it. The original body is the one that is cached.
     pub(super) wrapped_body: Option<Bytes>,
 }
 
 impl Evaluated {
-    /// Replaces the body of the response by an equal one, such as one that holds a reservation. That one is not cached.
+    /// Wraps the body that is sent to the waiters, for example to hold a memory reservation. The wrapper is not cached.
     pub fn wrap_body(&mut self, wrap: impl FnOnce(Bytes) -> Bytes) {
         let encoded = self.outcome.as_ref().and_then(|outcome| outcome.encoded.as_ref());
         self.wrapped_body = encoded.map(|encoded| wrap(encoded.body.clone()));
@@ -192,12 +192,12 @@ impl Evaluated {
 }
 
 impl Evaluation {
-    /// The memory in bytes to reserve before it runs.
+    /// The memory in bytes to reserve before the evaluation runs.
     pub fn reservation(&self) -> usize {
         if matches!(self.lane, Lane::Bulk | Lane::Lists) { self.size } else { 0 }
     }
 
-    /// Whether it updates a watched list. That must not wait for the memory of full reads.
+    /// Whether this only updates an encoded list, and so must not wait for the memory that full reads reserve.
     pub fn is_update(&self) -> bool {
         self.lane == Lane::Lists
     }

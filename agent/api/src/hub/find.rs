@@ -1,4 +1,4 @@
-//! Evaluates and encodes one read from the start.
+//! Evaluates and encodes one read from scratch.
 
 use super::Found;
 use crate::acl::Permissions;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 pub(super) enum ReadResult<'a> {
     Rows(&'a Query, Rows),
     Events(Vec<&'a UserEvent>),
-    /// With its content hash.
+    /// A local service by its ID, with its content hash.
     Service(&'a str, Option<(&'a Service, u64)>),
     View(Box<Store>),
     Nothing,

@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 
 #[derive(Debug, Default)]
 pub(super) struct Group {
-    /// What it waits for in the catalog.
+    /// The parts of the catalog whose changes wake this group.
     pub(super) watches: Vec<Watch>,
-    /// Sorted by the index that each member has seen: the first ones wake first.
+    /// The waiters, sorted by the index that each has seen: the first ones wake first.
     pub(super) members: BTreeSet<(Index, WaitId)>,
     /// Index of the last known change of the result.
     pub(super) changed: Option<Index>,
@@ -43,7 +43,7 @@ impl Group {
         !is_unknown && self.changed.is_some_and(|changed| !is_news(index_rises, changed, seen))
     }
 
-    /// Marks the members whose index lies strictly between two others.
+    /// Adds the members whose index lies strictly between `low` and `high` to `expired`.
     fn expire_between(&mut self, low: Index, high: Index) {
         if low < high {
             self.expired.extend(self.members.range((low, WaitId::MAX)..(high, 0)).map(|&(_, id)| id));
@@ -55,7 +55,7 @@ impl Group {
         if self.changed.is_none() || content_hash.is_none() || self.content_hash != content_hash {
             self.changed = Some(index);
         } else if key.0.index_rises() {
-            // They have seen a state that was skipped here, and that a later change may have undone.
+            // Wake the members that saw a state which the hub skipped: its result may have differed from this one.
             self.expire_between(self.evaluated, index);
         }
         if key.0.index_rises() {

@@ -1,4 +1,4 @@
-//! Large lists that are watched. They are kept in blocks of nodes, and after a change only its block is encoded again.
+//! Large watched lists. They are encoded in blocks of nodes, so that a change encodes only its own block again.
 
 use super::Key;
 use crate::call::{Form, Subject};
@@ -24,7 +24,7 @@ struct Block {
 #[derive(Debug)]
 pub(super) struct EncodedList {
     nodes: NodeVersions,
-    /// Never empty, and the first starts at the empty name.
+    /// The blocks in order. There is at least one, and the first starts at the empty name.
     blocks: Vec<Block>,
     pub(super) encoded: Encoded,
 }
@@ -51,7 +51,7 @@ impl ListRead<'_> {
         self.query.run_within(self.store, NodeRange::new("", Some("")), &self.key.2).0
     }
 
-    /// Encodes the list, reusing what still holds of an earlier response.
+    /// Encodes the list, reusing the unchanged blocks of an earlier response.
     pub(super) fn encode(&self, earlier: Option<EncodedList>) -> EncodedList {
         earlier.and_then(|earlier| self.update(earlier)).unwrap_or_else(|| {
             let (_, rows) = self.query.run(self.store, &self.key.2);
@@ -65,7 +65,7 @@ impl ListRead<'_> {
         })
     }
 
-    /// `None` if the list must be divided into new blocks.
+    /// Encodes the changed blocks again; `None` if the list must be divided into new blocks.
     fn update(&self, EncodedList { nodes, mut blocks, mut encoded }: EncodedList) -> Option<EncodedList> {
         let block_of = |node: &Arc<str>| blocks.partition_point(|block| block.start <= *node) - 1;
         let mut touched: Vec<usize> = self.store.changed_nodes(&nodes)?.iter().map(block_of).collect();
@@ -113,12 +113,12 @@ impl ListRead<'_> {
 }
 
 impl EncodedList {
-    /// Whether the client may not see all of it.
+    /// Whether ACLs have hidden some rows from the client.
     pub(super) fn filtered(&self) -> bool {
         self.blocks.iter().any(|block| block.filtered)
     }
 
-    /// Changes with the response.
+    /// A hash that changes whenever the response does.
     pub(super) fn hash(&self, hasher: &RandomState) -> u64 {
         hasher.hash_one(self.blocks.iter().map(|block| block.fragment.hash).collect::<Vec<_>>())
     }

@@ -7,7 +7,7 @@ use lictor_catalog::Index;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// Orders the requests for evaluations, and barriers.
+/// A sequence number that orders queued evaluations and barriers.
 pub(super) type Ticket = u64;
 
 /// The state of a group's large evaluation.
@@ -22,7 +22,7 @@ pub(super) enum Progress {
         size: usize,
     },
     Running {
-        /// Set once the group is touched again: one more evaluation follows.
+        /// The ticket of a follow-up evaluation; set if the group's data changes during this one.
         next: Option<Ticket>,
         /// Members that joined after `next` was set. They may have seen a newer state than this evaluation reads.
         late: BTreeSet<WaitId>,
@@ -32,7 +32,7 @@ pub(super) enum Progress {
 #[derive(Debug, Default)]
 pub(super) struct Queues {
     groups: BTreeMap<(Lane, Ticket), u64>,
-    /// The groups in each lane, with their tickets.
+    /// The groups whose evaluation is running in each lane, with their tickets.
     running: [BTreeMap<u64, Ticket>; Lane::ALL.len()],
     barriers: VecDeque<(Ticket, WaitId)>,
     last_ticket: Ticket,
@@ -55,7 +55,7 @@ impl Queues {
         self.groups.range((lane, 0)..=(lane, Ticket::MAX)).next().map(|(&(_, ticket), &group_id)| (ticket, group_id))
     }
 
-    /// The oldest change of a subscribed view that is not evaluated yet.
+    /// The ticket of the oldest change of a subscribed view that is not evaluated yet.
     fn oldest_delta(&self) -> Option<Ticket> {
         let running = self.running[Lane::Deltas as usize].values().copied();
         running.chain(self.first(Lane::Deltas).map(|(ticket, _)| ticket)).min()
@@ -63,7 +63,7 @@ impl Queues {
 }
 
 impl Progress {
-    /// Notes a member that needs the hub's present state or a later one.
+    /// Records a new member as late if the running evaluation reads an outdated state, so that it waits for the next.
     pub(super) fn admit(&mut self, id: WaitId) {
         if let Self::Running { next: Some(_), late, .. } = self {
             late.insert(id);
@@ -92,7 +92,7 @@ impl Hub {
                 return false;
             }
 
-            // Every change of the whole list wakes its group, so even an indexed read stays off the hub's thread.
+            // Even an indexed read stays offloaded, because every change of the whole list wakes its group.
             let has_list = self.evaluator.has_list(key);
             let size = if size >= BULK && !has_list {
                 estimate_indexed_size(&self.view.store, &key.0, &key.1, &key.2)
@@ -109,7 +109,7 @@ impl Hub {
         true
     }
 
-    /// Notes that a running evaluation of this group lacks a change.
+    /// Marks the group's running evaluation as outdated by a change, so that another one follows.
     pub(super) fn outdate(&mut self, group_id: u64) {
         if let Some(key) = self.keys.get(&group_id)
             && let Some(group) = self.groups.get_mut(key)
@@ -130,7 +130,7 @@ impl Hub {
         }
     }
 
-    /// An evaluation to start now. After every other call, the owner takes them until there is none.
+    /// The next evaluation to start. After any other call on the hub, call this until it returns `None`.
     pub fn next_evaluation(&mut self) -> Option<Evaluation> {
         let queues = &mut self.queues;
         let mut free = Lane::ALL.into_iter().filter(|lane| queues.running[*lane as usize].len() < lane.width());
@@ -159,7 +159,7 @@ impl Hub {
         })
     }
 
-    /// Takes the result of an evaluation, and responds to the members that it is new to.
+    /// Accepts a finished evaluation, and responds to the members that have not seen its result.
     pub fn evaluated(&mut self, evaluated: Evaluated, responses: &mut Vec<(WaitId, Found)>) {
         let Evaluated { evaluation, outcome, wrapped_body } = evaluated;
         let failed = outcome.is_none();
@@ -188,15 +188,15 @@ impl Hub {
             if let Some(body) = wrapped_body {
                 found.encoded.body = body;
             }
-            // The lease in an older view may have run out meanwhile. But subscribers are told the index of the rows,
-            // and rows from a cut-off server must not look fresh.
+            // Prefer the hub's current view, since the leader lease in an older one may have expired. Keep the older
+            // view where subscribers need the rows' own index, or where rows from a cut-off server would look fresh.
             let keeps_view = if key.0.index_rises() { found.view.is_outdated(started) } else { next.is_some() };
             let found = if keeps_view { found } else { Found { view: Arc::clone(&self.view), ..found } };
             self.answer(woken, &found, responses);
         }
 
         self.close_if_unused(group_id);
-        // It keeps its ticket, which barriers may wait for.
+        // A repeated evaluation keeps its ticket, because barriers may be waiting for that ticket.
         if let Some(ticket) = next.or(if lacks_response { ticket } else { None })
             && !self.offload(group_id, Some(ticket))
         {

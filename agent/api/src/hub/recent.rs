@@ -12,9 +12,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 /// Maximum total size of the cached results of small reads, in bytes.
 const SMALL_BYTES_MAX: usize = 8 << 20;
-/// The same for the hub, which has the large reads. The list of 10,000 nodes with their services takes a third of it.
+/// Maximum size in bytes of the hub's cache of large reads. A list of 10,000 nodes with services takes a third.
 pub(super) const HUB_BYTES_MAX: usize = 32 << 20;
-/// Maximum total size of their queries and filters in bytes.
+/// Maximum total size in bytes of the queries and filters in a cache.
 const KEY_BYTES_MAX: usize = 8 << 20;
 /// Maximum number of cached results: their queries take memory even when the results are empty.
 const ANSWERS_MAX: usize = 4096;
@@ -35,7 +35,7 @@ pub(super) struct Cache<const BYTES_MAX: usize> {
 }
 
 impl Recent {
-    /// Evaluates and encodes a read, unless its result is cached for this state; `true`: it was.
+    /// Evaluates and encodes a read, unless its result is cached for this state. Also returns whether it was cached.
     pub fn find(&self, view: &Arc<View>, local: &LocalView, read: &Read, datacenter: &str) -> (Found, bool) {
         let found = || find(view, local, &read.subject, &read.encoding, &read.may, datacenter);
         if !is_cacheable(&read.subject) {
@@ -58,7 +58,7 @@ impl Recent {
 /// Whether the result for a subject can be reused while the catalog is unchanged.
 pub(super) const fn is_cacheable(subject: &Subject) -> bool {
     match subject {
-        // Shuffled anew for each request.
+        // The results of a prepared query are shuffled for each request.
         Subject::Catalog(Query::Execute(_)) => false,
         Subject::Catalog(_) => true,
         Subject::Events { .. } | Subject::Service { .. } | Subject::View { .. } | Subject::Barrier => false,

@@ -6,7 +6,8 @@ use std::collections::HashMap;
 use std::hash::Hash;
 use std::sync::{Mutex, MutexGuard};
 
-/// Each entry counts as at least this part of the limit, for its key and the old table of nodes that it refers to.
+/// Maximum number of entries. Each is charged at least this fraction of the memory limit, for its key and for the old
+/// node table that it keeps alive.
 const ENTRIES_MAX: usize = 1024;
 
 #[derive(Debug)]

@@ -51,7 +51,7 @@ pub fn decode_answered(bytes: &Bytes) -> Result<Answered, Malformed> {
     }
 }
 
-/// Saves an allocation for each name and value that the responses to most reads have.
+/// Returns a static string for common header names and values, which saves an allocation.
 fn interned(text: &str) -> Cow<'static, str> {
     const COMMON: [&str; 11] = [
         "0",

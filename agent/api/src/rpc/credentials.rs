@@ -1,4 +1,4 @@
-//! The messages by which an agent shows a credential at the server port, and follows the gossip keys without gossip.
+//! The messages by which an agent authenticates at the server port, and gets new gossip keys without using gossip.
 //!
 //! The first request of a connection has an empty [`HEADER`]. A server that wants more than the certificate responds with
 //! status 401 and a challenge, and the agent repeats the request with its [`Credentials`] in that header.
@@ -24,7 +24,7 @@ pub const KEYS_WAIT: Duration = Duration::from_secs(300);
 /// The response to a challenge.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Credentials {
-    /// One for each of the agent's keys, since a rotation may be under way.
+    /// A proof for each of the agent's gossip keys, since a rotation may be under way.
     pub keys: Vec<KeyProof>,
     /// The agent's own token; empty if it has none.
     pub token: Secret,
@@ -44,11 +44,11 @@ impl Credentials {
     }
 }
 
-/// The server in the greeting asks the leader to add it. It sends no token, since anyone can pose as a server in gossip
-/// that has no key.
+/// A server's request that the leader add it to the cluster. It has proofs instead of tokens, because anyone can pose
+/// as a server in gossip that has no key.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AdmissionRequest {
-    /// For each of its tokens, the digest of the secret and a proof that holds only for this server.
+    /// For each of the server's tokens: the digest of the secret, and a proof that is valid only for this server.
     tokens: Vec<([u8; 32], KeyProof)>,
 }
 
@@ -76,7 +76,7 @@ fn key_of(secret: &Secret) -> Key {
     secret.reveal().as_bytes().to_vec().into()
 }
 
-/// The challenge covers the log store and the address, since a recipient can copy the server's name and ID into gossip.
+/// The challenge for a server's proofs. It covers log store and address, since a recipient could copy name and ID.
 fn challenge_of(server: &Member) -> Uuid {
     let engine = ServerTags::of(server).and_then(|tags| tags.engine).map_or(0, |engine| engine.0);
     let hash = digest(&format!("{} {engine} {} {}", server.id, server.address, server.name));

@@ -14,17 +14,17 @@ pub struct ContactsRequest(pub Vec<Uuid>);
 
 impl Request for ContactsRequest {
     const PATH: &'static str = "/contacts";
-    /// Each with the time since then.
+    /// The nodes that the server has heard from, each with the time since its last contact.
     type Response = Vec<(Uuid, Duration)>;
 }
 
-/// The leader's suspects, each with the length of its silence, for its successor.
+/// Sends a server the agents that the leader suspects have failed, and how long each was silent, for the next leader.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SuspectsRequest(pub Vec<(Uuid, Duration)>);
 
 impl Request for SuspectsRequest {
     const PATH: &'static str = "/suspects";
-    /// Whether the server has lately turned an agent away.
+    /// Whether the server is overloaded, that is, has recently refused an agent.
     type Response = bool;
 }
 

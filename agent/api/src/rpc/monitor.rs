@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A [`Report`] and the contact of each vote, with a [`Response`] and the service of each assignment.
+/// The path for a monitor's [`Report`]. The server responds with a [`Response`].
 pub const MONITOR: &str = "/monitor/2";
 /// As [`MONITOR`], from a follower: the name of a monitor without gossip, and its encoded report.
 pub const RELAYED_MONITOR: &str = "/monitor/relayed";
@@ -20,13 +20,13 @@ pub const BATCH_MAX: usize = 1000;
 /// Maximum size of a finding's text, in bytes.
 pub const TEXT_MAX: usize = 1024;
 
-/// Asks for the caller's instances whose service is below its minimum.
+/// Asks which of the caller's instances belong to a service that is below its minimum of available instances.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ProtectedRequest;
 
 impl Request for ProtectedRequest {
     const PATH: &'static str = "/protected";
-    /// `None` if the server cannot tell.
+    /// The IDs of those instances; `None` if the server cannot tell.
     type Response = Option<Vec<ServiceId>>;
 }
 
@@ -50,9 +50,9 @@ pub struct Vote {
     pub finding: Finding,
     /// Whether this monitor has ever looked up the target's address, and allowed it.
     pub is_allowed: bool,
-    /// The time since the run ended.
+    /// The time since the check's run ended.
     pub age: Duration,
-    /// How long the status had been the same by then.
+    /// How long the status had been unchanged when the run ended.
     pub duration: Duration,
     #[serde(skip)]
     pub contact: Contact,
@@ -80,10 +80,10 @@ pub enum Response {
 /// The response to a report that the leader has accepted, with the changes to the monitor's targets.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Acceptance {
-    /// Changes when the leader has lost the monitor's votes.
+    /// Identifies the leader's record of this monitor. It changes when the leader has lost the monitor's votes.
     pub session: u64,
     pub has_peers: bool,
-    /// Whether there are targets, and the token may write none.
+    /// Whether targets exist, but the monitor's token may not write any of them.
     pub is_denied: bool,
     /// All targets of the monitor, if its digest differs.
     pub targets: Option<Vec<u64>>,
@@ -98,7 +98,7 @@ pub struct Assignment {
     pub test: Test,
     /// The recorded status, from which the success and failure thresholds count.
     pub status: Option<Status>,
-    /// The folded name of the service that its runs are charged to, or of the node if it has none.
+    /// The lower-case name of the service, or else the node, whose share of concurrent runs this target uses.
     #[serde(skip)]
     pub service: Arc<str>,
 }
@@ -134,7 +134,7 @@ impl Response {
     }
 }
 
-/// IDs are hashes, so their sum identifies a set.
+/// The digest of a set of target IDs. IDs are hashes, so their sum identifies the set.
 pub fn digest<'a>(targets: impl IntoIterator<Item = &'a u64>) -> u64 {
     targets.into_iter().copied().fold(0, u64::wrapping_add)
 }

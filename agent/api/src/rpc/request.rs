@@ -11,7 +11,7 @@ use lictor_catalog::Store;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// A request that is one message, as its response is. That of a unit struct is empty.
+/// A request that is a single message, and gets a single response. A unit struct is sent as an empty body.
 pub trait Request: Serialize + Sync {
     const PATH: &'static str;
     type Response: Serialize + DeserializeOwned + Send;

@@ -1,4 +1,4 @@
-//! A client agent leaves a restore to a server. One of 0.4.0 does the work itself, and needs the other requests for that.
+//! The requests for a restore. A client agent delegates it to a server; only 0.4.0 clients use the other requests.
 
 use super::request::Request;
 use crate::call::RestoreOptions;
@@ -46,9 +46,9 @@ pub struct RestoreTarget {
     /// The node IDs of its servers.
     pub servers: Vec<Uuid>,
     pub trust_domain: Option<Uuid>,
-    /// Only 0.4.0 reads it, and refuses a restore of the data below level 17.
+    /// The cluster's feature level. Only 0.4.0 reads it, to refuse a restore of the data below level 17.
     pub feature_level: u32,
-    /// The cluster is empty, or keeps its data only in memory.
+    /// Whether a restore can destroy nothing of value: the cluster is empty, or keeps its data only in memory.
     pub is_expendable: bool,
     pub trust_checksums: BTreeMap<String, u32>,
     pub shared_instances: BTreeSet<ServiceId>,

@@ -9,7 +9,7 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 
-/// The key of the record of the invitation. It is no setting, so all releases ignore it in a configuration.
+/// The JSON key under which the use of an invitation is recorded. All releases ignore it in a configuration.
 const RECORD: &str = "enrolment";
 
 /// An enrolled agent's settings. They stay a configuration in JSON, so that unknown keys survive an edit.
@@ -18,7 +18,7 @@ const RECORD: &str = "enrolment";
 pub struct EnrolledSettings(Value);
 
 impl EnrolledSettings {
-    /// `None` without `acl.enabled`: an empty file is a valid configuration, which would switch ACLs off.
+    /// Parses the settings; `None` if they lack `acl.enabled`, since an empty file would otherwise switch ACLs off.
     pub fn parse(text: &[u8]) -> Option<Self> {
         let configuration: Value = serde_json::from_slice(text).ok()?;
         configuration["acl"]["enabled"].is_boolean().then_some(Self(configuration))
@@ -60,8 +60,8 @@ impl EnrolledSettings {
         self.0["node_name"].as_str()
     }
 
-    /// The agent's configuration. `hosts` are joined besides the servers, which may all have moved. `node_meta` applies
-    /// if the servers have chosen the node name.
+    /// Converts the settings into a configuration. `hosts` are added to `retry_join`, since the servers may all have
+    /// moved. `node_meta` applies if the servers have chosen the node name.
     pub fn into_configuration<'a>(mut self, hosts: impl Iterator<Item = &'a str>, node_meta: Value) -> String {
         if let Some(members) = self.0.get_mut("retry_join").and_then(Value::as_array_mut) {
             members.extend(hosts.map(Value::from));
@@ -89,7 +89,7 @@ impl EnrolledSettings {
         self.0[RECORD]["invitation"] == fingerprint(invitation)
     }
 
-    /// Earlier releases recorded no issuer.
+    /// Whether the servers issued these settings for this invitation. Always false for files of earlier releases.
     pub fn is_issued_by(&self, invitation: &str) -> bool {
         self.0[RECORD]["issuer"] == fingerprint(invitation)
     }

@@ -6,7 +6,7 @@ use lictor_core::unserved::Unserved;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// An agent has separate connections to one server, so that small requests do not queue behind others.
+/// The purpose of a connection. An agent has several to one server, so that small requests do not queue behind others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConnectionKind {
     /// A client agent's small requests, and at its home server also its subscription.
@@ -41,14 +41,14 @@ pub struct RpcRequest {
     pub to: ConnectionKey,
     pub path: &'static str,
     pub body: Bytes,
-    /// Begins when the connection is open. For another datacenter, it ends when the response begins.
+    /// The timeout, from when the connection is open. For another datacenter, it lasts only until the response begins.
     pub timeout: Duration,
 }
 
 /// A server's response or refusal, with hints on where and when to send the next request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RpcResponse<B = Bytes> {
-    /// The server's leader. A refusal names none.
+    /// The leader that the server knows; `None` in a refusal.
     pub leader: Option<SocketAddr>,
     /// The delay that an overloaded server sets for retries.
     pub retry_after: Option<Duration>,
@@ -79,7 +79,7 @@ pub enum RpcError {
 impl RpcError {
     /// The error for a response with another HTTP status than 200.
     pub fn of_refusal(status: u16, reason: String) -> Self {
-        // Only the text of a 503 names its cause, in every release.
+        // Every release reports the cause of a 503 only in the text.
         let causes = [Unserved::NoLeader, Unserved::NotCaughtUp, Unserved::Unreachable];
         match status {
             413 => Self::NotShareable,

@@ -15,7 +15,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 pub const VIEW: &str = "/view/2";
-/// Heartbeats return a [`HomeStatus`], and the connection also carries the agent's small requests.
+/// The path of a client agent's subscription. Heartbeats return a [`HomeStatus`]; small requests share the connection.
 pub const SUBSCRIBE: &str = "/subscribe/5";
 
 /// Resolves the token with this secret.
@@ -24,7 +24,7 @@ pub struct TokenLookup(pub Secret);
 
 impl super::request::Request for TokenLookup {
     const PATH: &'static str = "/identify/2";
-    /// With the age of the server's state.
+    /// The result, and the age of the server's state.
     type Response = (TokenResolution, Duration);
 }
 
@@ -76,7 +76,7 @@ pub enum Request {
 /// A server's response to a [`ViewRequest`] or a [`Request`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Update {
-    /// `sent` of the request.
+    /// The `sent` time of the request that this update responds to.
     pub request: u64,
     pub stamp: Stamp,
     /// Unix time in ms at which the client's token expires.
@@ -87,7 +87,7 @@ pub struct Update {
 /// What an `Update` tells a client agent: the rows of a view, that nothing has changed, or why a view is refused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Content {
-    /// No view has changed whose watch was sent earlier and is still open.
+    /// No view with an open watch, sent before this request, has changed.
     Unchanged,
     /// Rows follow: the `whole` view, or the changes since the version that the watch named.
     Rows { scope: Scope, whole: bool, fingerprint: u64 },
@@ -99,16 +99,16 @@ pub enum Content {
     UnknownToken,
     /// Rows follow that replace everything on these nodes in the version that the watch named.
     Delta { scope: Scope, version: u64, nodes: Vec<Arc<str>> },
-    /// Never sent. It keeps the number of the next variant.
+    /// Never sent. This placeholder keeps the wire number of the next variant stable.
     Unused,
-    /// As [`Self::Unchanged`], with all that an agent at rest needs to know. Also sent if its token does not exist.
+    /// As [`Self::Unchanged`], with the status that an idle agent needs. Also sent if the agent's token does not exist.
     Home(Box<HomeStatus>),
 }
 
 /// What a home server tells an agent with each heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HomeStatus {
-    /// As in [`Registration`].
+    /// The index at which the agent's node was created; `None` if it is not in the catalog.
     pub node: Option<Index>,
     pub leader: Option<SocketAddr>,
     /// The time until the agent's next heartbeat.
@@ -116,9 +116,9 @@ pub struct HomeStatus {
     pub server: ServerStatus,
     /// The node's instances whose service is below its minimum; `None` if the server cannot tell.
     pub protected: Option<Vec<ServiceId>>,
-    /// The node's services to which a minimum applies.
+    /// The node's services that have a minimum of available instances.
     pub minimums: Vec<lictor_catalog::model::ServiceName>,
-    /// See `Store::last_change_for_agent`.
+    /// The index of the latest catalog change that the agent must read: see `Store::last_change_for_agent`.
     pub last_change: Option<Index>,
     /// The index of the last change of any token, policy or role.
     pub acl_index: Index,
@@ -137,7 +137,7 @@ pub struct Registration {
 pub trait Duplex<Outgoing, Incoming>: Send {
     fn send(&mut self, message: Outgoing) -> impl Future<Output = Result<(), Failed>> + Send;
 
-    /// Must lose no message when the future is dropped.
+    /// Receives the next message. Must be cancel-safe: dropping the future may not lose a message.
     fn receive(&mut self) -> impl Future<Output = Result<Incoming, Failed>> + Send;
 
     /// How many bytes of the next message have arrived.

@@ -13,17 +13,17 @@ use lictor_gossip::{Key, KeyringOperation};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Takes a [`Request`].
+/// The path for a [`Request`] from another datacenter.
 pub const REQUEST: &str = "/wan";
-/// The same, for the requests whose response has rows.
+/// As `REQUEST`, for the requests whose response has catalog rows.
 pub const ROWS: &str = "/wan/2";
-/// Takes a [`Greeting`].
+/// The path for the [`Greeting`] that opens a connection.
 pub const HELLO: &str = "/wan/hello";
-/// As `/save/2`.
+/// The path at which another datacenter requests a backup, as `/save/2` is within one.
 pub const SAVE: &str = "/wan/save";
-/// From a client agent: takes the name of a datacenter and a [`PartRequest`], and is answered as [`Request::Part`].
+/// The path at which a client agent has a [`PartRequest`] relayed to a named datacenter, as a [`Request::Part`].
 pub const RELAY_PART: &str = "/relay/part/2";
-/// From a client agent: as `/save/2`, with the name of a datacenter after the token.
+/// The path at which a client agent has a backup request relayed: as `/save/2`, with the datacenter after the token.
 pub const RELAY_SAVE: &str = "/relay/save";
 
 /// Whether a path is for connections between datacenters.
@@ -42,25 +42,25 @@ pub struct Greeting {
 /// A request to a server of another datacenter. Each variant has its own type of response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
-    /// The response is whether the server leads.
+    /// Tests the connection. The response is whether the server is the leader.
     Probe,
-    /// The response is an [`Answered`](super::Answered). `shared`: with the header `SHARED_INDEX`.
+    /// Forwards an API call. The response is an [`Answered`](super::Answered), with `SHARED_INDEX` if `shared` is set.
     Call { call: Box<Call>, budget_ms: u64, shared: bool },
-    /// The response is the age of the server's state, a `Result` of the datacenter that the rows are from, and the rows.
+    /// Reads the rows of a scope. The response is the state's age, a `Result` with the rows' datacenter, and the rows.
     Part(PartRequest),
     /// As [`Self::Part`], for a prepared query of the caller's datacenter, which does not fail over again.
     Failover { name: String, query: Box<PreparedQuery>, token: Secret, max_age: Duration },
-    /// The response is a `Result` with the [`Keys`] of each member.
+    /// Runs a keyring operation. The response is a `Result` with the [`Keys`] of each member.
     Keys { order: KeyringOperation, token: Secret },
-    /// Waits briefly for a change after `known`. The response is a `Result` with a [`SharedUpdate`].
+    /// Waits briefly for replicated rows newer than `known`. The response is a `Result` with a [`SharedUpdate`].
     Shared { known: Option<SharedVersion>, token: Secret },
-    /// Has the root sign this point on P-256. The response is a `Result` with an `Intermediate` without its key.
+    /// Requests an intermediate CA for this P-256 public key. The response is a `Result` with a keyless `Intermediate`.
     Intermediate { key: Vec<u8>, token: Secret },
-    /// The same with a signing request in PEM. It is sent only to a primary that uses Vault, and so knows it.
+    /// As `Intermediate`, with a signing request in PEM. Only a primary that uses Vault is sent this variant.
     VaultIntermediate { request: String, token: Secret },
 }
 
-/// On a response to a write: a `Store::shared_index` that includes it.
+/// The header of a write's response with a `Store::shared_index` that includes the write.
 pub const SHARED_INDEX: &str = "x-lictor-shared-index";
 
 /// A request for the rows of one scope in another datacenter, as far as the token may read them.
@@ -80,7 +80,7 @@ pub struct Keys {
     pub keys: Result<Vec<Key>, String>,
 }
 
-/// The primary's shared rows.
+/// An update of the rows that the primary datacenter replicates to the secondaries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedUpdate {
     pub version: SharedVersion,
@@ -88,7 +88,7 @@ pub struct SharedUpdate {
     pub is_full: bool,
     pub changes: Vec<SharedChange>,
     pub roots: Option<Roots>,
-    /// `acl.enabled`
+    /// Whether the primary datacenter has `acl.enabled`.
     pub has_acls: bool,
 }
 
@@ -103,7 +103,7 @@ pub enum WanError {
     /// The request may have arrived.
     #[error("datacenter {0} stopped responding")]
     Lost(String),
-    /// The token does not allow it.
+    /// The token lacks permission for the request.
     #[error("{0}")]
     Denied(String),
     #[error("{0}")]

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 const BYTES_MAX: usize = 8 << 20;
 
 struct Cache {
-    /// By expression, one for each kind of row.
+    /// The filters by expression, with one filter for each kind of row.
     filters: BTreeMap<Arc<str>, Vec<Filter>>,
     bytes: usize,
 }

@@ -1,26 +1,26 @@
-//! Evaluates one comparison as a serde serializer. A row's `Serialize` is so its only description, and fields that the selector
-//! does not name are never visited.
+//! Evaluates a comparison by acting as a serde serializer. Rows thus need nothing but `Serialize`, and fields that the
+//! selector does not name are never visited.
 
 use super::{Match, Predicate, Step};
 use serde::ser::{self, Impossible, Serialize, SerializeMap, SerializeSeq, SerializeStruct, Serializer};
 
-/// A question about one value.
+/// A test of one serialized value.
 #[derive(Clone, Copy)]
 enum Test<'a> {
-    /// Whether the comparison holds at this path into it.
+    /// Whether the comparison holds for the part of the value at this path.
     Path(&'a Match, &'a [Step]),
-    /// Whether it is this text.
+    /// Whether the value equals this string.
     Equals(&'a str),
-    /// Whether it is a text that this pattern matches.
+    /// Whether the value is a string that this pattern matches.
     Matches(&'a regex_lite::Regex),
 }
 
 #[derive(Clone, Copy)]
 enum Scalar<'a> {
-    /// Also a field that is omitted.
+    /// `null`, or an omitted field.
     Null,
     Bool(bool),
-    /// `None` unless it is an `i64`.
+    /// A number; `None` if it is not an `i64`.
     Number(Option<i64>),
     Text(&'a str),
 }
@@ -30,7 +30,7 @@ enum Scalar<'a> {
 enum Stop {
     #[error("the result is {0}")]
     Result(bool),
-    /// A rare form, such as raw JSON, whose meaning is left to `serde_json`.
+    /// A rare kind of value, such as raw JSON. It is converted with `serde_json` and then tested again.
     #[error("the value must be converted first")]
     Unsupported,
 }
@@ -42,7 +42,7 @@ impl ser::Error for Stop {
 }
 
 impl Match {
-    /// In a list of objects, one matching element is enough.
+    /// Whether a row satisfies the comparison. In a list of objects, one matching element is enough.
     pub(super) fn matches<T: Serialize>(&self, row: &T) -> bool {
         Test::Path(self, &self.path).run(row)
     }
@@ -60,7 +60,7 @@ impl Match {
 }
 
 impl Predicate {
-    /// A field that is absent or null has its empty value.
+    /// Whether a scalar satisfies the predicate. An absent or null field counts as its type's empty value.
     fn accepts(&self, value: Scalar<'_>) -> bool {
         match (self, value) {
             (Self::Text(text), Scalar::Text(found)) => text == found,
@@ -111,7 +111,7 @@ struct Collection<'a> {
 }
 
 impl Collection<'_> {
-    /// For an item of the selected collection itself.
+    /// Takes the result for one item of the selected collection, and stops if that decides the comparison.
     const fn item(&self, is_match: bool) -> Result<(), Stop> {
         if is_match || matches!(self.comparison.predicate, Predicate::Empty) {
             return Err(Stop::Result(is_match != self.comparison.negated));

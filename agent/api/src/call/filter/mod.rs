@@ -22,9 +22,9 @@ use std::sync::Arc;
 const LENGTH_MAX: usize = 16 << 10;
 /// Maximum memory in bytes for all patterns of an expression, compiled and while matching.
 const PATTERNS_MAX: usize = 1 << 20;
-/// Minimum size in bytes that is accounted for a compiled pattern or expression.
+/// Minimum size in bytes that a compiled pattern or expression is assumed to take.
 const SIZE_MIN: usize = 512;
-/// Estimated size of the tree for each byte of an expression.
+/// Estimated memory of the syntax tree in bytes, for each byte of an expression.
 const TREE_BYTES: usize = 16;
 
 /// Why an expression was refused.
@@ -38,7 +38,7 @@ impl FilterError {
         self.0.to_string()
     }
 
-    /// Whether the expression lacks an operator at this column.
+    /// Whether the error is a missing operator at this column.
     pub(crate) fn lacks_operator_at(&self, column: usize) -> bool {
         self.0 == CompileError::Syntax(parse::SyntaxError::no_operator(column))
     }
@@ -99,7 +99,7 @@ struct Match {
     path: Vec<Step>,
     /// Whether the path ends at a list of texts.
     is_list: bool,
-    /// `!=`, `not in`, `is not empty`, …
+    /// Whether the operator is negated, as in `!=`, `not in` or `is not empty`.
     negated: bool,
     predicate: Predicate,
 }
@@ -110,7 +110,7 @@ struct Step {
     name: String,
     /// Whether this is a key of a map, which may be missing, rather than a field, which is omitted when empty.
     key: bool,
-    /// Whether the selector goes on into the objects of a list, here or later.
+    /// Whether this step or a later one enters a list of objects.
     enters_list: bool,
 }
 
@@ -157,8 +157,9 @@ impl Filter {
         self.root.names_any(fields)
     }
 
-    /// Where all rows are that the filter keeps, given an `index` that may know that for a selector and the text that it
-    /// equals, or has as an element. `None` if they can be anywhere.
+    /// Uses an index to find the candidates for the rows that the filter keeps; `None` if a full scan is needed.
+    /// `index` gets a selector and a string that the field must equal or contain, and returns `None` if that field has
+    /// no index.
     pub(crate) fn look_up<T>(&self, mut index: impl FnMut(&[&str], &str) -> Option<Vec<T>>) -> Option<Vec<T>> {
         self.root.look_up(&mut index)
     }
@@ -222,7 +223,7 @@ fn compile_regex(pattern: String, budget: &mut usize) -> Result<Regex, CompileEr
     while limit <= *budget {
         match build(&pattern, limit) {
             Ok(regex) => {
-                // Matching takes as much again for each group.
+                // Matching needs the pattern's size again for each capture group.
                 *budget =
                     budget.checked_sub(limit.saturating_mul(1 + regex.captures_len())).ok_or(CompileError::Budget)?;
                 return Ok(regex);

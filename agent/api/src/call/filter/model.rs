@@ -1,4 +1,4 @@
-//! The evaluation on a row's whole JSON, with which tests compare the real one.
+//! A reference implementation that evaluates filters on a row's whole JSON. Tests compare the real evaluator with it.
 
 use super::{Filter, Match, Node, Predicate, Step};
 use serde_json::Value;
@@ -21,7 +21,7 @@ impl Node {
 }
 
 impl Match {
-    /// In a list of objects, one matching element is enough.
+    /// Whether a value satisfies the comparison. In a list of objects, one matching element is enough.
     fn matches_json(&self, value: &Value, path: &[Step]) -> bool {
         match (value, path.split_first()) {
             (Value::Array(elements), Some(_)) => elements.iter().any(|element| self.matches_json(element, path)),
@@ -38,7 +38,7 @@ impl Match {
 }
 
 impl Predicate {
-    /// A field that is absent or null has its empty value.
+    /// Whether a value satisfies the predicate. An absent or null field counts as its type's empty value.
     fn accepts_json(&self, value: &Value) -> bool {
         match (self, value) {
             (Self::Text(text), Value::String(found)) => text == found,

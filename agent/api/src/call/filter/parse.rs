@@ -67,7 +67,7 @@ enum Token {
 
 /// The left or right side of an operator.
 enum Operand {
-    /// A selector, or with its original text a value.
+    /// A selector's path and its original text, which is used if the operand turns out to be a value.
     Selector(Vec<String>, String),
     Text(String),
 }
@@ -347,7 +347,7 @@ impl Parser {
         match operand {
             Operand::Selector(path, _) if path.first().is_some_and(|word| is_identifier(word)) => Ok(path),
             Operand::Selector(..) => Err(error("a selector begins with a letter")),
-            // RFC 6901.
+            // A string that starts with a slash is a JSON pointer (RFC 6901).
             Operand::Text(text) => match text.strip_prefix('/') {
                 Some(pointer) => {
                     Ok(pointer.split('/').map(|part| part.replace("~1", "/").replace("~0", "~")).collect())

@@ -68,7 +68,7 @@ impl Reason {
 #[derive(Debug)]
 struct WatchState {
     watch: Watch,
-    /// The number of the last snapshot, or the reason why the client needs one.
+    /// The event number of the last snapshot, or the reason why the client needs one.
     snapshot: Result<u64, Reason>,
     rows: BTreeMap<String, Row>,
 }
@@ -80,7 +80,7 @@ pub struct Feed {
     watches: Vec<WatchState>,
     /// The number of the last event.
     last: u64,
-    /// Deletions: number of the event, watch and key.
+    /// The event number of the last deletion that was dropped from `deleted`.
     deleted: VecDeque<(u64, usize, String)>,
     /// The number of the last deletion that was forgotten.
     forgotten: u64,
@@ -211,7 +211,7 @@ impl Feed {
             let Some((number, watch, key)) = self.deleted.pop_front() else { return };
             self.forgotten = number;
             let Some(state) = self.watches.get_mut(watch) else { continue };
-            // The row may have returned since.
+            // The row may have been created again since this deletion.
             if state.rows.get(&key).is_some_and(|row| row.number == number) {
                 state.rows.remove(&key);
             }

@@ -74,7 +74,7 @@ const OPTIONS_MAX: usize = 2 << 20;
 /// Maximum number of changes that a stream shows at once.
 const CHANGES_MAX: usize = 100;
 
-/// Watches without a value.
+/// The watch parameters that take no value.
 const LISTS: &[&str] = &["nodes", "services", "instances", "troubles", "changes", "members", "state"];
 
 /// Parameters that are passed on to the endpoints.
@@ -187,7 +187,7 @@ fn watch(context: &Context<'_>, common: &Call, kind: &str, value: &str, plan: Pl
     let path = format!("{endpoint}{}", utf8_percent_encode(value, NON_ALPHANUMERIC));
     let read = Call { path, params, ..common.clone() };
 
-    // Another datacenter has the same handlers.
+    // Validate a read of another datacenter as a local one, since the handlers there are the same.
     let local = super::wan::is_federated(context).then(|| super::options::without_datacenter(&read));
     match plan(context, local.as_ref().unwrap_or(&read)) {
         Plan::Read(_) => Ok(Watch { name, shape, read }),

@@ -135,7 +135,7 @@ struct WireVariables<'a> {
     name: &'a str,
 }
 
-/// What a token or a role gives; empty lists are left out.
+/// The grants of a token or role, such as policies and identities. Empty lists are omitted.
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "AclGrants")]
 #[serde(rename_all = "PascalCase")]

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
 pub const PARAMETER: &str = "lictor-buckets";
-/// A tag has the bucket's number and a hash of its instances, in hexadecimal.
+/// Length of a bucket's tag in hex digits: the bucket's number, followed by a hash of its instances.
 const TAG_SIZE: usize = 12;
 const SLOW_START: &str = "lictor-slow-start";
 
@@ -119,14 +119,14 @@ fn digest(hasher: &DefaultHasher) -> String {
     format!("{:010x}", hasher.finish() >> 24)
 }
 
-/// Whether a client that has sent these tags knows any instance after this response.
+/// Whether a client that has sent these bucket tags has any instance after applying this response.
 pub fn has_instances(tags: &str, response: &[u8]) -> bool {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]
     struct Head<'a> {
         bucket: &'a str,
     }
-    // Any other row is an instance.
+    // A row that is not a bucket header is an instance.
     let Ok(emptied) = serde_json::from_slice::<Vec<Head<'_>>>(response) else { return true };
     let empty = digest(&DefaultHasher::new());
     let mut filled = split(tags).filter(|tag| !tag.ends_with(empty.as_bytes()));
@@ -135,7 +135,7 @@ pub fn has_instances(tags: &str, response: &[u8]) -> bool {
 
 /// Applies the buckets of a later, partial response to a complete one. `None` unless both have buckets.
 pub fn merge(whole: &[u8], changes: &[u8]) -> Option<Vec<u8>> {
-    // This cannot occur inside a JSON string, where its quotes would be escaped.
+    // The start of a bucket header. It cannot occur inside a JSON string, where its quotes would be escaped.
     const START: &str = r#"{"Bucket":""#;
     let mut buckets = BTreeMap::new();
     for body in [whole, changes] {

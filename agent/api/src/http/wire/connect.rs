@@ -75,7 +75,7 @@ pub struct Leaf {
 }
 
 impl Leaf {
-    /// `index` is that of the catalog when it was signed.
+    /// The response for a certificate. `index` is the catalog's index at the time of signing.
     pub(in crate::http) fn of(certificate: &Certificate, index: u64) -> Self {
         let Certificate { service, uri, serial, der, not_before, not_after } = certificate;
         Self {
@@ -188,7 +188,7 @@ impl WireRoot {
 #[serde(rename_all = "PascalCase")]
 pub(in crate::http) struct WireConfiguration {
     provider: &'static str,
-    /// As it was written, without a private key.
+    /// The provider's settings as they were written, without the private key.
     #[schemars(with = "Lifetimes")]
     config: Value,
     state: Option<BTreeMap<String, String>>,

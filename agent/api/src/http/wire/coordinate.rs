@@ -26,7 +26,7 @@ impl<'a> From<&'a Coordinate> for WireCoordinate<'a> {
     }
 }
 
-/// A node and its coordinate. There are no segments.
+/// A node and its network coordinate. Network segments are not supported.
 #[derive(Clone, Copy, Debug, JsonSchema, Serialize)]
 #[schemars(rename = "Place")]
 #[serde(rename_all = "PascalCase")]

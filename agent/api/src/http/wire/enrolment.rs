@@ -12,16 +12,16 @@ use uuid::Uuid;
 pub struct WireInvitation {
     #[serde(rename = "ID")]
     pub id: Uuid,
-    /// Empty if it is for one node.
+    /// The group that may enrol; empty if the invitation is for one node.
     pub group: String,
-    /// Empty if it is for a group.
+    /// The node that may enrol; empty if the invitation is for a group.
     pub node: String,
     pub services: Vec<String>,
     /// Whether machines that enrol with this invitation never get the gossip key.
     pub no_gossip: bool,
     /// `valid`, `used`, `expired` or `revoked`.
     pub status: String,
-    /// The number of its machines that have tokens.
+    /// The number of machines that have enrolled with this invitation and have tokens.
     pub machines: usize,
     pub create_time: String,
     pub expiration_time: Option<String>,

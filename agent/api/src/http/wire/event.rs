@@ -41,7 +41,7 @@ impl<'a> From<&'a UserEvent> for WireEvent<'a> {
     }
 }
 
-/// The response to a request to fire an event: like Consul's, it does not contain the event's time.
+/// The response to a request to fire an event. As in Consul, it lacks the event's time.
 pub fn fired(event: &UserEvent, pretty: bool) -> Vec<u8> {
     go::to_vec(&WireEvent { time: 0, ..WireEvent::from(event) }, pretty, 256)
 }

@@ -19,11 +19,11 @@ pub(crate) struct Fragment {
     pub(crate) hash: u64,
 }
 
-/// Empty if there are no items.
+/// The encoded items of a fragment; empty if there are none.
 #[derive(Debug)]
 enum Content {
     New(Bytes),
-    /// This range of the body that the last join returned.
+    /// The content is this range of the body that `Fragment::join` last returned.
     Joined(Range<usize>),
 }
 
@@ -32,7 +32,7 @@ fn closing(pretty: bool) -> &'static [u8] {
 }
 
 impl Fragment {
-    /// Encodes the rows of a query that lists by node.
+    /// Encodes the rows of a query whose results are ordered by node.
     pub(crate) fn new(query: &Query, rows: &Rows, encoding: &Encoding, datacenter: &str, hasher: &RandomState) -> Self {
         let list = plain(query, rows, encoding, datacenter).body;
         let items = list.strip_prefix(b"[").and_then(|rest| rest.strip_suffix(closing(encoding.pretty)));
@@ -55,8 +55,9 @@ impl Fragment {
         }
     }
 
-    /// The whole list. `previous` is the body of the last join of these fragments. It is edited in place unless a response
-    /// still uses it: a new buffer for each change would cost page faults, and leave freed memory with every thread.
+    /// Joins fragments into the whole list. `previous`, the result of the last join, is edited in place unless a
+    /// response still uses it: a new buffer for each change would cost page faults, and leave freed memory with every
+    /// thread.
     pub(crate) fn join<'a>(
         fragments: impl Iterator<Item = &'a mut Self>,
         previous: Bytes,
@@ -106,7 +107,7 @@ impl Fragment {
     }
 }
 
-/// Moves ranges to new starts. They keep their order, so none overwrites one that has yet to move.
+/// Moves ranges of `body` to new offsets. They keep their order, so none overwrites one that has yet to move.
 fn shift(body: &mut [u8], moves: impl DoubleEndedIterator<Item = (Range<usize>, usize)> + Clone) {
     let leftwards = moves.clone().filter(|(old, start)| *start < old.start);
     let rightwards = moves.rev().filter(|(old, start)| *start > old.start);

@@ -24,7 +24,7 @@ pub(super) struct Deflated {
 
 pub(super) fn deflate(text: &[u8]) -> Deflated {
     let mut encoder = DeflateEncoder::new(Vec::new(), Compression::fast());
-    // The first flush can stop at the end of a block that filled the encoder's buffer.
+    // Flush twice: the first flush can stop at the end of a block that filled the encoder's buffer.
     let written = encoder.write_all(text).and_then(|()| encoder.flush()).and_then(|()| encoder.flush());
     written.expect("memory is the only sink");
     let mut checksum = Crc::new();
@@ -34,7 +34,7 @@ pub(super) fn deflate(text: &[u8]) -> Deflated {
 
 /// Encodes the text around and between the already encoded pieces of a body. Calls follow the body's order.
 pub(super) struct Framing {
-    /// `None` for a plain body.
+    /// The running checksum of a gzip body; `None` for an uncompressed body.
     checksum: Option<Crc>,
 }
 
@@ -56,7 +56,7 @@ impl Framing {
         text.iter().flat_map(|byte| [0, 1, 0, !1, !0, *byte]).collect()
     }
 
-    /// Accounts for a piece with this checksum.
+    /// Adds the checksum of an already encoded piece to that of the body.
     pub(super) fn add_checksum(&mut self, checksum: &Crc) {
         if let Some(sum) = &mut self.checksum {
             sum.combine(checksum);

@@ -1,4 +1,4 @@
-//! Encodes the rows of the mesh. Its documents serialize as Consul's JSON already.
+//! Encodes the results of service mesh queries. Mesh types already serialize as Consul's JSON.
 
 use super::{Encoded, connect, go, ui};
 use crate::call::{Encoding, Form};
@@ -11,7 +11,7 @@ use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-/// `connect/intentions/check`.
+/// The response of `connect/intentions/check`.
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "IntentionCheck")]
 #[serde(rename_all = "PascalCase")]
@@ -95,7 +95,7 @@ impl Serialize for Verbatim<'_> {
     }
 }
 
-/// Consul's catalog and its agent omit different fields of a proxy's settings.
+/// The endpoint that shows a proxy's settings. Consul's catalog and agent endpoints omit different fields.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ProxyForm {
     Agent,
@@ -127,7 +127,7 @@ pub(super) fn proxy(settings: &lictor_catalog::mesh::Proxy, form: ProxyForm) -> 
         fill(upstream, "Datacenter", json!(""));
         let Some(limits) = upstream.pointer_mut("/Config/limits") else { continue };
         let keys = ["MaxConnections", "MaxPendingRequests", "MaxConcurrentRequests"];
-        // In this spelling, they come from `service-defaults`.
+        // Limits with these names come from `service-defaults`. Show all three, with `null` for unset ones.
         if keys.iter().any(|key| limits.get(key).is_some()) {
             for key in keys {
                 fill(limits, key, Value::Null);

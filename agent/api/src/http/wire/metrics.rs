@@ -121,7 +121,7 @@ pub fn prometheus(report: &Report, telemetry: &Telemetry) -> String {
     out
 }
 
-/// The lines of a histogram: each bucket counts those below it too.
+/// The Prometheus lines of a histogram. Bucket counts are cumulative.
 fn buckets(name: &str, histogram: &Histogram) -> Vec<String> {
     let buckets = histogram.cumulative().map(|(bound, count)| format!("{name}_bucket{{le=\"{bound}\"}} {count}"));
     buckets.chain([format!("{name}_sum {}", histogram.sum), format!("{name}_count {}", histogram.count())]).collect()

@@ -80,7 +80,7 @@ struct WireDns<'a> {
     ttl: &'a str,
 }
 
-/// Empty lists are `null`, not `[]`, because clients compare what they read with what they wrote.
+/// `None` for an empty list, so that it is shown as `null`: clients compare what they read with what they wrote.
 fn non_empty<T>(list: &[T]) -> Option<&[T]> {
     (!list.is_empty()).then_some(list)
 }
@@ -161,7 +161,7 @@ impl<'a> WireExplained<'a> {
     pub(super) fn of(explained: &'a PreparedQuery) -> Self {
         let mut query = WireQuery::from(explained);
         if explained.template.remove_empty_tags {
-            // In this case Go makes a new list of tags, which is `[]` rather than `null` when empty.
+            // With `RemoveEmptyTags`, Consul makes a new list of tags, which is `[]` rather than `null` when empty.
             query.service.tags = Some(&explained.service.tags);
         }
         Self { query }

@@ -10,7 +10,7 @@ use serde::Serialize;
 #[serde(rename_all = "PascalCase")]
 pub(in crate::http) struct QueryMeta {
     pub(in crate::http) index: u64,
-    /// Nanoseconds.
+    /// The time since the last contact with the leader, in nanoseconds.
     pub(in crate::http) last_contact: u64,
     pub(in crate::http) known_leader: bool,
     pub(in crate::http) consistency_level: &'static str,

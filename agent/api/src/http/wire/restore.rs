@@ -9,17 +9,17 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "PascalCase")]
 pub struct RestoreSummary {
     pub changes: Vec<RestoreChange>,
-    /// Whether undoing the restore needs `beside-locks`.
+    /// Whether undoing the restore needs the option `beside-locks`, as it changes keys next to a held lock.
     pub undo_beside_locks: bool,
 }
 
-/// How many rows of one kind and folder return, change and go.
+/// How many rows of one kind and folder the restore brings back, changes and removes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct RestoreChange {
-    /// Such as `keys` or `intentions`.
+    /// The kind of row, such as `keys` or `intentions`.
     pub kind: String,
-    /// Only for keys. After 100 folders, the further ones are counted as `(others)`.
+    /// The KV folder; empty for other kinds. Folders after the first 100 are counted together as `(others)`.
     pub folder: String,
     pub returned: u64,
     pub changed: u64,

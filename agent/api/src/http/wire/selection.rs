@@ -1,5 +1,5 @@
-//! Runs a query so that it skips what its `?filter=` and `?node-meta=` reject: by an index where there is one, and otherwise
-//! before a row is copied. That only saves work. The encoder applies the filter to the rows that remain.
+//! Runs a query so that it skips the rows that `?filter=` and `?node-meta=` reject: by an index if possible, and
+//! otherwise before a row is copied. This is only an optimization; the encoder still filters the remaining rows.
 
 use super::check::WireCheck;
 use super::node::WireNode;
@@ -15,10 +15,10 @@ use std::sync::Arc;
 
 /// Maximum number of nodes that are taken from indexes, for all comparisons of a filter together.
 const INDEXED_NODES_MAX: usize = 1024;
-/// The look-up of a node costs as much as a scan of this many bytes of a result.
+/// The cost of looking up one node, expressed as bytes of a result that could be scanned instead.
 const BYTES_PER_LOOKUP: usize = 2048;
 
-/// A read of the catalog.
+/// A catalog query, with the filters and permissions that select its rows.
 #[derive(Clone, Copy)]
 pub(crate) struct Selection<'a> {
     pub(crate) store: &'a Store,
@@ -28,10 +28,10 @@ pub(crate) struct Selection<'a> {
 }
 
 impl Selection<'_> {
-    /// The folded names, in order, of a few nodes that have all rows of the response.
+    /// Uses indexes to find a few nodes that hold all rows of the response. Returns their lower-case names, sorted.
     pub(crate) fn indexed_nodes(self) -> Option<Vec<Arc<str>>> {
         let Self { store, query, encoding, permissions } = self;
-        // Other readers are told whether any row is hidden, which must not depend on their filter.
+        // Skip rows only if ACLs hide none: the "filtered by ACLs" header must not depend on `?filter=`.
         let may_skip = || {
             query.scans_by_node()
                 && [Resource::Node, Resource::Service].into_iter().all(|all| permissions.shows_all(all))
@@ -51,7 +51,7 @@ impl Selection<'_> {
 
         let mut budget = INDEXED_NODES_MAX.min(query.estimate_size(store) / BYTES_PER_LOOKUP);
         let find = |key: NodeKey<'_>, budget: &mut usize| {
-            // A look-up that finds too many leaves as much again for the other comparisons.
+            // Spend at most half the budget on one lookup, so that the other comparisons can still use an index.
             let limit = budget.div_ceil(2);
             let found = key.find(store, limit);
             *budget -= if matches!(key, NodeKey::Tag(_)) { limit } else { found.as_ref().map_or(limit, Vec::len) };
@@ -76,7 +76,7 @@ impl Selection<'_> {
 
     /// As [`Query::estimate_size`], for a read that takes its nodes from an index.
     pub(crate) fn estimate_indexed_size(self) -> Option<usize> {
-        // A summary also reads the links of all gateways.
+        // A mesh summary also reads the links of all gateways, so its size does not follow from its nodes.
         if matches!(self.query, Query::Mesh(_)) {
             return None;
         }
@@ -102,7 +102,7 @@ impl Selection<'_> {
             return run(if has_subject { RowFilter::Neighbours } else { RowFilter::All });
         };
 
-        // An instance in the mesh gets its virtual address later.
+        // Mesh instances get their virtual address after this scan, so a filter on addresses cannot reject them yet.
         let names_addresses = filter.names_any(&["TaggedAddresses", "ServiceTaggedAddresses"]);
         let keeps_health = |node: &Node, service: &Service, checks: &[Arc<Check>]| {
             (names_addresses && is_in_mesh(service))
@@ -135,14 +135,14 @@ fn is_in_mesh(service: &Service) -> bool {
     service.kind != ServiceKind::Typical || service.connect.native
 }
 
-/// The index for the comparison of a selector with a text.
+/// The index key for the comparison of a selector with a string; `None` if the field has no index.
 fn node_key<'a>(form: &Form, selector: &[&'a str], text: &'a str) -> Option<NodeKey<'a>> {
     Some(match selector {
         ["Node"] | ["Node", "Node"] => NodeKey::Name(text),
         ["Address"] | ["Node", "Address"] => NodeKey::Address(text.parse().ok()?),
         ["Meta" | "NodeMeta", key] | ["Node", "Meta", key] => NodeKey::Meta(key, text),
         ["ServiceName"] | ["Service" | "Services", "Service"] => NodeKey::Service(text),
-        // A check has the same selector, for its own copy of the tags.
+        // Only for lists of service names: on checks, `ServiceTags` is the check's own copy of the tags.
         ["ServiceTags"] if matches!(form, Form::Names { .. }) => NodeKey::Tag(text),
         ["Status"] | ["Checks", "Status"] if text != "passing" => NodeKey::Failing,
         _ => return None,

@@ -1,23 +1,23 @@
-//! How a service is. The troubles carry this verdict, and commands, metrics and the web UI read it from them.
+//! The overall health of a service. Troubles carry it, and commands, metrics and the web UI read it from them.
 
 use super::WireTrouble;
 use lictor_catalog::model::{Status, folded};
 use lictor_catalog::query::Cause;
 use std::collections::BTreeMap;
 
-/// In rising order, so that a service has the highest value of its troubles.
+/// The overall health of a service, from best to worst. A service has the worst value among its troubles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ServiceHealth {
     Healthy,
     /// Some instances fail, or fewer pass than its minimum.
     Degraded,
-    /// The troubles are incomplete, or have a verdict of a later release.
+    /// The list of troubles is incomplete, or has a health value that only a later release knows.
     Unknown,
     /// The service has no instance, and only its callers suggest that it should have one.
     Missing,
     /// Every instance is in maintenance.
     Maintenance,
-    /// Every instance is critical, or it has none although it has a minimum or was down when the last one went.
+    /// Every instance is critical; or there is none, and the service has a minimum or was down when the last one left.
     Down,
 }
 
@@ -39,7 +39,7 @@ impl ServiceHealth {
         Self::ALL.into_iter().find(|health| health.as_str() == word).unwrap_or(Self::Unknown)
     }
 
-    /// What one trouble shows of the services that it affects; `None` if it affects none.
+    /// The health that one trouble implies for the services that it affects; `None` if it affects none.
     pub(super) fn of_cause(cause: &Cause, status: Status) -> Option<Self> {
         Some(match cause {
             Cause::Down { is_maintenance: true, .. } => Self::Maintenance,

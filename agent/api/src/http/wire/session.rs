@@ -16,7 +16,7 @@ pub struct WireSession<'a> {
     name: &'a str,
     #[serde(rename = "Node")]
     node: &'a str,
-    /// Nanoseconds.
+    /// The lock delay in nanoseconds.
     #[serde(rename = "LockDelay")]
     lock_delay: u64,
     #[serde(rename = "Behavior")]
@@ -66,7 +66,7 @@ struct WireServiceCheck<'a> {
     namespace: &'a str,
 }
 
-/// No checks are `null`, not `[]`, because clients compare the response.
+/// Serializes an empty list of checks as `null`, not `[]`, because clients compare the response.
 fn or_null<S: Serializer>(checks: &[&ServiceCheck], serializer: S) -> Result<S::Ok, S::Error> {
     if checks.is_empty() {
         return serializer.serialize_none();

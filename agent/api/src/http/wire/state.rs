@@ -43,20 +43,20 @@ pub(in crate::http) struct WireInstanceHealth<'a> {
     /// The kind of a proxy or gateway; left out for other services.
     #[serde(skip_serializing_if = "str::is_empty")]
     kind: &'a str,
-    /// The service that a proxy stands for, and whose troubles and health it shares.
+    /// For a proxy, the service that it represents, and whose troubles and health it shares.
     #[serde(skip_serializing_if = "Option::is_none")]
     proxy_of: Option<String>,
-    /// The system that has registered it, from the metadata `external-source`.
+    /// The system that has registered the instance, from the metadata `external-source`.
     #[serde(skip_serializing_if = "Option::is_none")]
     source: Option<&'a str>,
     #[schemars(with = "String")]
     status: &'static str,
-    /// Whether discovery includes it although it fails.
+    /// Whether discovery still returns the instance although it fails.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     retained: bool,
     /// When the instance entered this status; empty if unknown.
     since: String,
-    /// The check that is worst, unless all pass.
+    /// The check with the worst status, unless all pass.
     #[serde(skip_serializing_if = "Option::is_none")]
     check: Option<FailingCheck<'a>>,
     /// Recent status changes of the deciding check, oldest first; omitted if the only change is the one at `Since`.
@@ -71,7 +71,7 @@ struct FailingCheck<'a> {
     #[serde(rename = "CheckID")]
     id: &'a str,
     name: &'a str,
-    /// Empty for a check of the node.
+    /// The ID of the check's instance; empty for a check of the node.
     #[serde(rename = "ServiceID")]
     service_id: &'a str,
     output: &'a str,
@@ -131,7 +131,7 @@ impl<'a> WireInstanceHealth<'a> {
     }
 }
 
-/// A change. Fields that mean nothing for its kind are left out.
+/// An entry of the change journal. Fields that do not apply to its kind are omitted.
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "Change")]
 #[serde(rename_all = "PascalCase")]
@@ -144,7 +144,7 @@ pub(in crate::http) struct WireChange<'a> {
     node: &'a str,
     #[serde(skip_serializing_if = "str::is_empty")]
     service: &'a str,
-    /// The id of the check's instance. Changes from below feature level 17 lack it.
+    /// The ID of the check's instance. Absent in changes that were recorded below feature level 17.
     #[serde(rename = "ServiceID", skip_serializing_if = "str::is_empty")]
     service_id: &'a str,
     /// The id of the instance or check.

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The response to a report.
+/// The response to a sidecar's traffic report.
 #[derive(Debug, JsonSchema, Serialize)]
 #[schemars(rename = "TrafficInterval")]
 #[serde(rename_all = "PascalCase")]
@@ -17,9 +17,9 @@ pub struct WireInterval {
 #[schemars(rename = "Traffic")]
 #[serde(rename_all = "PascalCase")]
 pub struct WireTraffic {
-    /// The worst first. Callers without a reporting sidecar are missing, so an empty list says nothing about errors.
+    /// The flows, worst first. Callers without a reporting sidecar are missing, so an empty list proves nothing.
     pub rows: Vec<WireFlow>,
-    /// With `service`, its instances that fail most or are slowest.
+    /// If the `service` parameter is given, the instances of that service that fail most or are slowest.
     pub instances: Vec<WireCalledInstance>,
     /// Why reported calls may be missing; empty if none are.
     pub incomplete: Vec<String>,
@@ -36,9 +36,9 @@ pub struct WireFlow {
     pub from_node: String,
     /// The called service; empty for the requested names that have never had an instance.
     pub service: String,
-    /// `[SUBSET.]SERVICE[@DATACENTER]`
+    /// The called target, as `[SUBSET.]SERVICE[@DATACENTER]`.
     pub to: String,
-    /// Whether the calls are connections, and no requests.
+    /// Whether the calls are TCP connections rather than requests.
     #[serde(rename = "TCP")]
     pub tcp: bool,
     /// Whether a sidecar has sent some of the calls without the mesh's mutual TLS. No intention applies to those.
@@ -53,10 +53,10 @@ pub struct WireFlow {
     /// Whether the row raises the warning `calls-undelivered`. Denials by an intention for this caller do not.
     #[serde(default)]
     pub warning: bool,
-    /// The upper bound of the median's bucket, such as `5 ms`; empty without a response.
+    /// The median latency, as the upper bound of its bucket, such as `5 ms`; empty if no call got a response.
     pub p50: String,
     pub p99: String,
-    /// The last failure of the most frequent class.
+    /// A description of the latest failure of the most frequent kind.
     pub last_failure: String,
     /// The time since the last reported failure of any class; null without one, or if a sidecar does not report it.
     pub last_failure_age_ms: Option<u64>,
@@ -77,9 +77,9 @@ pub struct CallRates {
     pub ok: f64,
     pub client_errors: f64,
     pub server_errors: f64,
-    /// Without a response of an instance.
+    /// Calls per second that got no response from an instance.
     pub undelivered: f64,
-    /// By an intention.
+    /// Calls per second that an intention denied.
     pub denied: f64,
 }
 
@@ -109,13 +109,13 @@ impl std::ops::AddAssign for CallRates {
 #[schemars(rename = "TrafficInstance")]
 #[serde(rename_all = "PascalCase")]
 pub struct WireCalledInstance {
-    /// Empty if no instance of the service has the address.
+    /// The instance's ID; empty if no instance of the service has the address.
     #[serde(rename = "ID")]
     pub id: String,
     pub node: String,
     pub address: String,
     /// The share of attempts that failed or got 4xx or 5xx, from 0 to 1.
     pub error_share: f64,
-    /// In seconds; null if it has not responded.
+    /// The mean latency in seconds; null if the instance has not responded.
     pub latency: Option<f64>,
 }

@@ -15,7 +15,7 @@ use std::sync::Arc;
 const OUTPUT_MAX: usize = 2048;
 /// Maximum length of one check's output within another text, in bytes.
 const EXCERPT_MAX: usize = 200;
-/// Maximum number of services and callers in a trouble, if an earlier one of its node or service lists them all.
+/// Maximum number of services and callers in a trouble, if an earlier trouble of its node or service lists them all.
 const REPEATED_MAX: usize = 20;
 
 /// A problem, with its cause and what it affects.
@@ -31,11 +31,11 @@ pub struct WireTrouble {
     pub kind: String,
     /// The node, server or agent; empty for the other kinds.
     pub node: String,
-    /// For the trouble of a proxy, the service that it stands for.
+    /// The affected service. For a proxy's trouble, this is the service behind the proxy.
     pub service: String,
     /// The name of the check, or a title; empty for a server.
     pub check: String,
-    /// Whether the check is one of the instances' proxies.
+    /// Whether the failing check belongs to the instances' proxies.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub of_proxies: bool,
     pub output: String,
@@ -53,7 +53,7 @@ pub struct WireTrouble {
     pub probably_asked_by: Vec<String>,
     /// The nodes from which unidentified callers look up this service.
     pub asked_from: Vec<String>,
-    /// How many names `Touches`, `AskedBy` and `AskedFrom` leave out. The first trouble of the node or service has them all.
+    /// How many names `Touches`, `AskedBy` and `AskedFrom` omit. The first trouble of the node or service lists all.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub omitted: usize,
     /// The stable name of a condition, such as `disk-full`; empty for checks.
@@ -62,8 +62,8 @@ pub struct WireTrouble {
     /// What an operator can do.
     #[serde(default)]
     pub remedy: String,
-    /// How `Service` is: `down`, `degraded`, in `maintenance`, or `missing`. For a node it is `degraded`, and applies to the
-    /// services in `Touches` that have no worse trouble.
+    /// The health of `Service`: `down`, `degraded`, `maintenance` or `missing`. For a node's trouble it is `degraded`,
+    /// and applies to the services in `Touches` that have no worse trouble.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub health: String,
     /// Whether it is a condition of the agent that responds.
@@ -93,19 +93,19 @@ impl WireTrouble {
     pub const COUNTED_KINDS: [&str; 4] = [Self::SERVICE, Self::NODE, Self::SERVER, Self::AGENT];
     /// The condition of a service that has no usable instance because of maintenance.
     pub const MAINTENANCE: &str = "maintenance";
-    /// The condition of a service below `lictor-min-available`. Its instances are the retained ones.
+    /// The condition of a service below `lictor-min-available`. It lists the failing instances that stay in discovery.
     pub const BELOW_MINIMUM: &str = "below-minimum";
     /// The condition of an instance that fails for its callers, and is not removed.
     pub const CALLER_REPORTS: &str = "caller-reports";
-    /// The condition of a service that most calls of one caller do not reach.
+    /// The condition of a service that fails to receive most of the calls from one caller.
     pub const CALLS_UNDELIVERED: &str = "calls-undelivered";
-    /// The condition of a database with more than one passing primary. Its instances are those.
+    /// The condition of a database with more than one passing primary. The trouble lists those primaries.
     pub const SEVERAL_PRIMARIES: &str = "several-primaries";
     /// The condition of a service that is down, unless the trouble of one check lists all its instances.
     pub const SERVICE_DOWN: &str = "service-down";
     /// The condition of a service that has lost its last instance, and has a minimum or callers.
     pub const NO_INSTANCES: &str = "no-instances";
-    /// The condition of a list that has nothing from the catalog.
+    /// The condition that warns that the list of troubles has no data from the catalog.
     pub const NO_CATALOG: &str = "no-catalog";
     /// The output of a condition whose detail the reader may not see.
     pub const DETAIL_HIDDEN: &str = "Details need a verified token with agent:read. On that machine, read the log or run `lictor doctor -config-dir=DIR`.";
@@ -149,7 +149,7 @@ impl WireTrouble {
         }
     }
 
-    /// `description`: how the instance fails. `of`: how many instances its service has.
+    /// The trouble of an instance that fails for its callers. `of` is the number of instances of its service.
     pub fn of_callers(node: &Arc<Node>, instance: &Arc<Service>, of: usize, description: &str) -> Self {
         Self {
             status: Status::Warning.as_str().to_owned(),
@@ -166,7 +166,7 @@ impl WireTrouble {
         }
     }
 
-    /// `subject`: the called service, or its caller if that service is in another datacenter.
+    /// The trouble of undelivered calls. `subject` is the called service, or the caller if that service is remote.
     pub fn of_undelivered(subject: &str, caller: &str, service: &str, output: String) -> Self {
         let remedy = if subject == service {
             format!("Run `lictor doctor -from={} {}` on a machine of the caller.", argument(caller), argument(service))
@@ -190,7 +190,7 @@ impl WireTrouble {
         }
     }
 
-    /// Says that the list may be incomplete.
+    /// A trouble which warns that the list may be incomplete.
     pub fn of_visibility(condition: &str, title: &str, output: String, remedy: &str) -> Self {
         Self {
             status: Status::Warning.as_str().to_owned(),
@@ -207,12 +207,12 @@ impl WireTrouble {
         self.status == Status::Critical.as_str()
     }
 
-    /// The services that it affects.
+    /// The services that this trouble affects.
     pub(crate) fn services(&self) -> impl Iterator<Item = &String> {
         (self.kind == Self::SERVICE).then_some(&self.service).into_iter().chain(&self.touches)
     }
 
-    /// What it shows of its services.
+    /// The health that this trouble implies for the services that it affects.
     pub fn health(&self) -> ServiceHealth {
         ServiceHealth::parse(&self.health)
     }
@@ -344,12 +344,12 @@ fn instances(rows: &[(Arc<Node>, Arc<Service>)]) -> Vec<FailingInstance> {
     rows.iter().map(instance).collect()
 }
 
-/// Maintenance has its reason in the notes.
+/// The text that explains a check's status: its output, or for maintenance the reason in its notes.
 fn explanation(check: &Check) -> &str {
     if check.id.is_maintenance() { &check.notes } else { &check.output }
 }
 
-/// `checks`: those of the instances that the reader may see.
+/// Describes why a service is down, from the checks of those instances that the reader may see.
 fn describe_outage(checks: &[Arc<Check>]) -> String {
     let mut causes = BTreeMap::new();
     for check in checks {
@@ -370,13 +370,13 @@ fn describe_outage(checks: &[Arc<Check>]) -> String {
     }))
 }
 
-/// A name as it stands in a command that is pasted into a shell: itself, or else a placeholder.
+/// A name as an argument of a suggested shell command; a placeholder if the name is not safe to paste.
 pub fn argument(name: &str) -> &str {
     let is_plain = !name.starts_with('-') && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-:".contains(c));
     if is_plain { name } else { "NAME" }
 }
 
-/// The commands have placeholders, so that the checks of many nodes share one remedy.
+/// The remedy for a failing check. Its commands have placeholders, so that the checks of many nodes share it.
 fn remedy_of_check(check: &Check) -> &'static str {
     if check.is_serf_health() {
         "Start the node's agent, or repair its network. If the machine is gone for good, run `lictor force-leave -prune NODE`."
@@ -399,7 +399,7 @@ fn remedy_of_loss(service: &str, status: Status) -> String {
     )
 }
 
-/// `callers`: those that the reader may see, if there are any at all.
+/// Describes a service that lost its last instance. `callers`: the visible ones, or `None` if it has no callers.
 fn describe_loss(status: Status, has_minimum: bool, callers: Option<&BTreeSet<ServiceConsumer>>) -> String {
     let name = |caller: &ServiceConsumer| match caller {
         ServiceConsumer::Service(name) => name.to_string(),

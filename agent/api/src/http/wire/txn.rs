@@ -10,7 +10,7 @@ use lictor_catalog::{Index, KvEntry, TxnResult, TxnRow};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-/// One of the two fields is `null`.
+/// The response to a transaction. Either its results or its errors are `null`.
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "Transaction")]
 #[serde(rename_all = "PascalCase")]

@@ -18,7 +18,7 @@ pub struct WireMonitoredCheck {
     service_name: String,
     /// The status in the catalog, or `unknown`.
     status: &'static str,
-    /// Why the status is not kept current, or reports do not remove the instance; otherwise empty.
+    /// Why the status is not kept up to date, or why callers' reports do not remove the instance; otherwise empty.
     problem: String,
     pub votes: Vec<WireVote>,
 }

@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How a dependency between services is known, the strongest first.
+/// The evidence for a dependency between services, strongest first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Evidence {
     ProxyRegistration,
@@ -29,13 +29,13 @@ struct Aggregate<'a> {
     tags: BTreeSet<&'a str>,
     nodes: BTreeSet<&'a str>,
     sources: BTreeSet<&'a str>,
-    /// By node and id, because the checks of a node appear once per instance on it.
+    /// The checks' statuses by node and ID, so that a node's check counts once, and not for each instance on it.
     checks: BTreeMap<(&'a str, &'a str), Status>,
     /// Whether all of its proxies are transparent; `None` if it has no proxy.
     transparent_proxies: Option<bool>,
-    /// The gateways that it is behind, by folded name.
+    /// The gateways in front of the service, by lower-case name.
     gateways: BTreeSet<String>,
-    /// The services that it or its proxies are configured as clients of, by folded name.
+    /// The configured upstreams of the service and its proxies, by lower-case name.
     upstreams: BTreeSet<String>,
 }
 
@@ -93,8 +93,8 @@ impl<'a> Aggregates<'a> {
         all
     }
 
-    /// `internal/ui/service-topology`. A service is a client of those in the registration of its proxies, and of those
-    /// that it looks up.
+    /// The response of `internal/ui/service-topology`. A service's upstreams are those in the registration of its
+    /// proxies, and the services that it looks up.
     pub(super) fn topology<'s>(&'s self, service: &str, gateway: bool, mesh: &'s query::Summary) -> Topology<'s> {
         let key = &*folded(service);
         let own = self.0.get(key);
@@ -230,7 +230,7 @@ pub(in crate::http) struct Topology<'s> {
     transparent_proxy: bool,
     upstreams: Vec<Neighbour<'s>>,
     downstreams: Vec<Neighbour<'s>>,
-    /// The nodes on which a program looks the service up that could not be identified.
+    /// The nodes on which an unidentified program looks up the service.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     unidentified_nodes: Vec<&'s str>,
     #[serde(rename = "FilteredByACLs")]
@@ -277,7 +277,7 @@ impl<'s> Intention<'s> {
 }
 
 impl<'s> Neighbour<'s> {
-    /// `None` for proxies and gateways between services.
+    /// A neighbour in the topology; `None` for proxies and gateways that only relay calls between services.
     fn of(aggregate: &'s Aggregate<'_>, evidence: Evidence, intention: Intention<'s>) -> Option<Self> {
         let is_endpoint =
             matches!(aggregate.kind, ServiceKind::Typical | ServiceKind::IngressGateway | ServiceKind::ApiGateway);

@@ -35,7 +35,7 @@ pub(super) fn page(nodes: &[NodeDump], encoding: &Encoding) -> Encoded {
     })
 }
 
-/// The connections of the subject, or the summaries of services: of those behind the subject, if there is one.
+/// Encodes a service's topology, or service summaries. If `subject` names a gateway, only its services are listed.
 pub(super) fn summary(summary: &Summary, subject: Option<&str>, encoding: &Encoding, datacenter: &str) -> Encoded {
     let instances = instances(&summary.nodes, encoding.filter.as_deref(), datacenter);
     let mut aggregates = Aggregates::of(&instances, datacenter);
