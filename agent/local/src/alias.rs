@@ -1,4 +1,4 @@
-//! Alias checks of this agent's own services: each follows another one, or the node.
+//! Alias checks that mirror the health of another local service, or of the node.
 
 use super::effect::Effect;
 use super::state::{Key, Local, LocalCheck};
@@ -24,7 +24,7 @@ impl Local {
         }
     }
 
-    /// Updates the aliases of what has changed, and those that follow them in turn.
+    /// Updates the alias checks whose target has changed, and then the aliases of those.
     pub(super) fn update_aliases(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         // Aliases that follow each other settle within as many rounds as there are of them.
         for _ in 0..=self.aliases.len() {

@@ -28,14 +28,14 @@ impl Local {
         effects.push(Effect::Persist { ticket: None, writes });
     }
 
-    /// The end of a TTL, in hundredths of its length. A repeated registration is written to disk only if it changes this.
+    /// A TTL check's deadline, in units of 1 % of its TTL. A repeated registration is persisted only if it changes.
     pub(super) fn coarse_deadline(&self, key: &Key, kind: &Kind) -> Option<u128> {
         let Kind::Ttl(ttl) = kind else { return None };
         let expires_ms = self.unix_ms(self.scheduler.ttl_deadline(key)?);
         Some(u128::from(expires_ms) * 100 / ttl.as_millis().max(1))
     }
 
-    /// Stores the status with which a check begins. A critical one needs no record, unless the definition has another.
+    /// Persists a new check's first status, unless both it and the definition's initial status are critical.
     pub(super) fn persist_first_status(&self, key: &Key, effects: &mut Vec<Effect>) {
         let Some(check) = self.checks.get(key) else { return };
         let initial = check.spec.as_ref().and_then(|spec| spec.status).unwrap_or_default();
@@ -44,7 +44,7 @@ impl Local {
         }
     }
 
-    /// Returns `false` if the check is gone. A TTL that has run out meanwhile is due at once.
+    /// Restores a persisted status; `false` if the check is gone. A TTL that has expired meanwhile is due at once.
     pub(super) fn restore_status(&mut self, now: Instant, state: &State) -> bool {
         let key = Key::from(&*folded(&state.id));
         let now_ms = self.unix_ms(now);
@@ -54,11 +54,11 @@ impl Local {
 
         if let (&Kind::Ttl(ttl), Some(expires_ms)) = (&spec.kind, state.expires_ms) {
             let remaining = Duration::from_millis(expires_ms.saturating_sub(now_ms));
-            // A machine that boots with an earlier date cannot tell how long it was off.
+            // If the clock went back across a reboot, the downtime is unknown, so treat the TTL as expired.
             let remaining = if remaining > ttl && !is_same_boot { Duration::ZERO } else { remaining.min(ttl) };
             self.scheduler.begin(spec.service_id.folded(), now, &key, spec, Some(remaining));
         } else if !is_same_boot && state.status < check.row.status {
-            // A success before a reboot says nothing about the program that runs now.
+            // Do not restore a better status from before a reboot: it says nothing about the program that runs now.
             return true;
         }
 

@@ -76,14 +76,14 @@ impl Local {
         }
     }
 
-    /// Applies the staged changes of a service that is about to be deregistered, so that none of them brings it back.
+    /// Applies the changes that still wait for the disk to a service about to be deregistered, so that none revives it.
     pub(super) fn commit_staged(&mut self, now: Instant, service: &Key, effects: &mut Vec<Effect>) {
         let sidecar = self.sidecar_of(service);
         let is_removed = |key: Key| key == *service || Some(key) == sidecar;
         let staged = self.staged.iter().filter(|(_, change)| is_removed(self.service_of(change)));
         for ticket in Vec::from_iter(staged.map(|(ticket, _)| *ticket)) {
             if let Some(change) = self.staged.remove(&ticket) {
-                // It can only fail for lack of the service.
+                // Ignore the error: a change can fail only because its service is missing.
                 let _ = self.commit(now, change, effects);
             }
         }
@@ -117,7 +117,7 @@ impl Local {
         Err(Refused::UnknownService(service.to_string()))
     }
 
-    /// Puts a service and its checks. Existing checks keep their status.
+    /// Adds or replaces a service and its checks. Existing checks keep their status.
     pub(super) fn put_service(
         &mut self,
         now: Instant,
@@ -140,7 +140,7 @@ impl Local {
 
         let old = self.services.get(&key).map(|entry| Arc::clone(&entry.row));
         let is_unchanged = old.as_ref().is_some_and(|old| **old == service);
-        // The id may be spelled in another case now, and readers have it under its exact spelling.
+        // Invalidate both IDs: the new one may differ in case, and the published map is keyed by the exact spelling.
         let ids = [old.as_ref().map(|old| old.id.clone()), Some(service.id.clone())];
         let row = match old {
             Some(old) if is_unchanged => old,
@@ -173,7 +173,7 @@ impl Local {
         }
     }
 
-    /// Puts a check; returns `false` if its service does not exist. An existing check with this id keeps its status and
+    /// Adds or replaces a check; returns `false` if its service does not exist. An existing check keeps its status and
     /// output, whatever initial status the definition has: registering it again must not make it flap.
     pub(super) fn put_check(
         &mut self,
@@ -317,7 +317,7 @@ impl Local {
         self.touch_check(&old.row);
     }
 
-    /// Checks repeat the name and tags of their service.
+    /// Copies a service's name and tags into its checks.
     pub(super) fn relabel_checks(&mut self, service: &Key) {
         let keys: Vec<Key> = self.checks_of(service).cloned().collect();
         for key in keys {

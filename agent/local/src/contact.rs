@@ -1,4 +1,5 @@
-//! Finds out whether a failing instance with a minimum responds, is silent or is closed, and records that in its failing checks.
+//! Finds the port state (responding, silent or closed) of a failing instance whose service has a minimum of available
+//! instances, and records it in the failing checks.
 //!
 //! The evidence comes from the checks that connect to the instance's own port. Without such a check, the agent tests the port
 //! itself.
@@ -15,21 +16,21 @@ use lictor_catalog::{Check, Service, Status};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Begin the keys of a port test in the schedule. The keys of checks have no capitals.
+/// Prefixes of the scheduler's keys for port tests. They cannot collide with check keys, which are in lower case.
 const TCP_PREFIX: &str = "TCP:";
 const UDP_PREFIX: &str = "UDP:";
 
 #[derive(Debug, Default)]
 pub(super) struct Contacts {
-    /// The folded names of the services that have a minimum.
+    /// The lower-case names of the services that have a minimum of available instances.
     minimums: BTreeSet<Key>,
-    /// By instance.
+    /// The port tests, by instance.
     tests: BTreeMap<Key, PortTest>,
     /// The instances that have changed since their checks were updated.
     pub(super) stale: BTreeSet<Key>,
 }
 
-/// What the last runs of a check or a port test have found.
+/// The port state that the last runs of a check or a port test have found.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct LastContact {
     pub(super) contact: Option<Contact>,
@@ -37,7 +38,7 @@ pub(super) struct LastContact {
 }
 
 impl LastContact {
-    /// Returns whether it has changed. A single timeout changes nothing, since each change is written, and moves traffic.
+    /// Records a port state; `true` if it changed. A single timeout is ignored, as each change moves traffic.
     fn update(&mut self, contact: Contact) -> bool {
         let was_silent = std::mem::replace(&mut self.was_silent, contact == Contact::Silent);
         let is_single_timeout = self.was_silent && !was_silent && self.contact == Some(Contact::Responds);
@@ -52,9 +53,9 @@ struct PortTest {
     has_responded: bool,
     /// The result for UDP, which is tested while the instance fails and the port has always refused TCP.
     udp: Option<Contact>,
-    /// Whether its last run has failed while the instance was passing.
+    /// Whether the last port test has failed while the instance was passing.
     is_contradicted: bool,
-    /// Whether the instance has passed again after that, as one does that listens on another address.
+    /// Whether the instance has passed again after that failed test, so it probably listens on another address.
     is_misleading: bool,
 }
 
@@ -74,14 +75,14 @@ impl LocalCheck {
 }
 
 impl Local {
-    /// Sets the services to which a minimum applies.
+    /// Sets the services that have a minimum of available instances.
     pub fn set_minimums(&mut self, now: Instant, services: &[ServiceName], effects: &mut Vec<Effect>) {
         self.contacts.minimums = services.iter().map(ServiceName::folded).collect();
         self.contacts.stale.extend(self.services.keys().cloned());
         self.settle(now, effects);
     }
 
-    /// Whether answers may have to omit an instance, or the node. With a minimum, the servers decide about failed checks.
+    /// Whether discovery may have to omit an instance or the node. With a minimum, only maintenance counts.
     pub(super) fn is_withdrawn(&self, service: &Key) -> bool {
         if self.services.get(service).is_some_and(|entry| self.contacts.minimums.contains(&entry.row.name.folded())) {
             return self.checks_of(service).any(|check| self.is_maintenance(check));
@@ -89,7 +90,7 @@ impl Local {
         self.status_of(service) != Status::Passing
     }
 
-    /// Takes what a run of a check or a port test has found.
+    /// Records the port state that a run of a check or a port test has found.
     pub(super) fn note_contact(&mut self, key: &str, contact: Contact) {
         if let Some(check) = self.checks.get_mut(key) {
             self.contacts.stale.extend(check.last_contact.update(contact).then(|| check.row.service_id.folded()));
@@ -113,7 +114,7 @@ impl Local {
         self.contacts.stale.extend(test.last.update(contact).then_some(service));
     }
 
-    /// Compares a new result of a check with the last port test.
+    /// After a check's result: distrusts the instance's port test if that has failed although the instance passes.
     pub(super) fn note_report(&mut self, check: &Key) {
         let service = self.service_of_check(check).filter(|service| self.contacts.tests.contains_key(service));
         if let Some(service) = service.filter(|service| !self.is_failing(service))
@@ -123,7 +124,7 @@ impl Local {
         }
     }
 
-    /// A proxy has come, changed or gone, so the port of an instance may be another.
+    /// Marks all port tests for review after a proxy has changed, since the port to test may be different now.
     pub(super) fn review_port_tests(&mut self) {
         self.contacts.stale.extend(self.contacts.tests.keys().cloned());
     }
@@ -136,7 +137,7 @@ impl Local {
             let changed = self.checks_of(service).filter_map(|key| {
                 let check = self.checks.get(key)?;
                 let own = self.contact_of(key);
-                // A pooler's port responds whatever the role of the database behind it.
+                // Prefer a role check's own result: a pooler's port responds whatever the database's role is.
                 let contact = if own == Some(Contact::Closed) && check.tests_role() { own } else { found.or(own) };
                 let contact = if instance.is_some() && check.is_failing() { contact } else { None };
                 (contact != check.row.typed_contact()).then(|| (Arc::clone(key), contact))
@@ -155,7 +156,7 @@ impl Local {
         self.touch_check(&row);
     }
 
-    /// A flapping check has had a response lately, and its timeouts must not cause writes.
+    /// The port state that a check last found. While it flaps, timeouts count as responses, to avoid writes.
     fn contact_of(&self, check: &Key) -> Option<Contact> {
         let contact = self.checks.get(check)?.last_contact.contact?;
         Some(if contact == Contact::Silent && self.flapping.contains(check) { Contact::Responds } else { contact })
@@ -165,7 +166,7 @@ impl Local {
         self.checks_of(service).any(|check| self.checks[check].is_failing())
     }
 
-    /// What is known about the port of an instance with a minimum. Begins or ends its port test.
+    /// The port state of an instance whose service has a minimum. Starts or stops its port test as needed.
     fn find_contact(
         &mut self,
         now: Instant,
@@ -182,7 +183,7 @@ impl Local {
 
         let is_direct = |key: &&Key| {
             let check = &self.checks[*key];
-            // The outcome of an exposed check is that of its proxy.
+            // Ignore exposed checks: they connect to the proxy's port, not the instance's.
             let spec = if check.row.exposed_port == 0 { check.spec.as_ref() } else { None };
             spec.and_then(|spec| spec.kind.endpoint()).is_some_and(|(host, port)| {
                 port == endpoint.1 && is_host_at(&host, [&endpoint.0, &instance.address, &self.node.address])

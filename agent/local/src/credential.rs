@@ -7,7 +7,7 @@ use lictor_catalog::acl::{Access, Resource, Right};
 use lictor_catalog::mesh::Proxy;
 use lictor_catalog::model::Secret;
 
-/// A token, by where it comes from: the agent's own may change at any time.
+/// The source of a token. It is resolved at each use, because the agent's own tokens may change at any time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Credential {
     /// The agent's token.
@@ -16,9 +16,9 @@ pub enum Credential {
     Given(Secret),
     /// The token for definitions in configuration files.
     Files,
-    /// The agent's token, for the health of an instance whose own is denied.
+    /// The agent's token, used to report the health of an instance whose own token is denied.
     HealthReport,
-    /// As `Files`, for a check of the node. An invited agent uses its own token, since an image cannot know the node's name.
+    /// As `Files`, for a node check. An invited agent uses its own token: a machine image cannot know the name.
     NodeFiles,
 }
 
@@ -110,7 +110,7 @@ impl Local {
 
     /// The token with which a service was registered, unless the servers have denied it.
     pub fn service_credential(&self, service: &Key) -> Option<Credential> {
-        // Another service may have a check with the ID of its maintenance, which this token must not replace.
+        // Return no token if another service's check has this one's maintenance ID, so that it is not replaced.
         let owns_maintenance = self.service_of_check(&maintenance::key(service)).is_none_or(|owner| owner == *service);
         let is_accepted = self.services.contains_key(service) && !self.denied.contains(service);
         (is_accepted && owns_maintenance).then(|| self.credential_of(service))
@@ -123,7 +123,7 @@ impl Local {
         if !check.row.service_id.is_empty() && self.denied.contains(&check.row.service_id.folded()) {
             return Vec::new();
         }
-        // The fallback of a check without a token is a default of the agent, which the servers may never have judged.
+        // Omit the fallback of a check without a token: it is an agent default that servers may never have seen.
         let has_token = check.spec.as_ref().is_some_and(|spec| !spec.token.is_empty());
         self.credentials_of_check(check).take(if has_token { 2 } else { 1 }).collect()
     }

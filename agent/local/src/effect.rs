@@ -1,4 +1,4 @@
-//! What local state asks the runtime to do.
+//! The I/O that the local state asks the runtime to perform.
 
 use super::record::RecordKey;
 use crate::checks::{Probe, Run};
@@ -20,7 +20,7 @@ pub enum Effect {
     Stop(Run),
     /// [`super::Local::view`] has changed: publish it, and tell [`super::AntiEntropy`].
     Changed,
-    /// For the log.
+    /// A warning to log.
     Warn(String),
 }
 
@@ -36,7 +36,7 @@ pub enum Write {
 }
 
 impl Write {
-    /// Which record it is about.
+    /// The key of the record that is written or removed.
     pub const fn key(&self) -> &RecordKey {
         match self {
             Self::Put { key, .. } | Self::Remove(key) => key,

@@ -18,9 +18,9 @@ pub(super) struct Exposure {
     proxies: BTreeMap<Key, Proxy>,
     /// The proxies that have `Expose.Checks` from central defaults.
     pub(super) inheriting: BTreeSet<Key>,
-    /// By check.
+    /// The listener port of each exposed check.
     pub(super) ports: BTreeMap<Key, u16>,
-    /// By proxy, for those that expose checks.
+    /// The listeners of each proxy that exposes checks.
     listeners: BTreeMap<Key, ExposedChecks>,
     /// The checks for which no port was left. Each is logged once.
     unassigned: BTreeSet<Key>,
@@ -57,7 +57,7 @@ impl Exposure {
         self.is_stale |= if is_enabled { self.inheriting.insert(proxy) } else { self.inheriting.remove(&proxy) };
     }
 
-    /// A service as readers see it. Listeners that a client has registered are ignored.
+    /// A service as it is published. The listeners of its exposed checks replace any that a client has registered.
     pub(super) fn published(&self, key: &Key, row: &Arc<Service>) -> Arc<Service> {
         let listeners = self.listeners.get(key);
         let Some(proxy) = self.proxies.get(key).filter(|proxy| proxy.exposed_checks.as_ref() != listeners) else {
@@ -109,12 +109,12 @@ impl Local {
         self.store_ports(effects);
     }
 
-    /// The checks that these proxies can serve, each with the first of them.
+    /// The checks that these proxies can expose, each with the first proxy that can, and its target.
     fn exposable_checks<'a>(&self, proxies: impl Iterator<Item = &'a Key>) -> BTreeMap<Key, (Key, Target)> {
         let mut found = BTreeMap::new();
         for (key, proxy) in proxies.filter_map(|key| self.exposure.proxies.get_key_value(key)) {
             let service = Key::from(folded(&proxy.destination_service_id));
-            // The token of a registration is checked only against the name, so the ID alone must not select a service.
+            // Match the name too: ACLs authorize a proxy for its destination's name, not for its ID.
             let name = folded(&proxy.destination_service_name);
             let Some(entry) = self.services.get(&service).filter(|entry| *entry.row.name.folded() == *name) else {
                 continue;
@@ -177,7 +177,7 @@ impl Local {
 
     /// The host and the port in a check's definition, even if it goes through a proxy.
     pub fn check_endpoint(&self, id: &CheckId) -> Option<(String, u16)> {
-        // What is no address may be a URL with a password.
+        // Hide a host that is not a plain address: it may be a URL with a password.
         self.spec_of(&id.folded())?.kind.endpoint().filter(|(host, _)| !host.contains(['@', '/']))
     }
 

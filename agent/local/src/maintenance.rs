@@ -23,18 +23,18 @@ const SERVICE_REASON: &str =
 /// A request to drain a service or the node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Drain {
-    /// Empty for the node.
+    /// The instance to drain; empty for the node.
     pub service_id: ServiceId,
     pub reason: String,
-    /// The time after which it ends by itself.
+    /// The time after which the drain ends by itself.
     pub duration: Option<Duration>,
-    /// Above 0, the servers must accept [`Local::drain_command`] before the change is applied.
+    /// How many instances must stay available. If above 0, the servers must first accept [`Local::drain_command`].
     pub min_available: u64,
     /// The client's token, which the servers authorize.
     pub token: Secret,
 }
 
-/// The check; the caller fills in the node's name and the labels of the service.
+/// Builds a maintenance check. The caller fills in the node's name, and the service's name and tags.
 pub fn check(service_id: &ServiceId, reason: &str) -> Check {
     let default = if service_id.is_empty() { NODE_REASON } else { SERVICE_REASON };
     Check::maintenance(service_id, if reason.is_empty() { default } else { reason })
@@ -92,7 +92,7 @@ impl Local {
         }
         let staged = self.staged.values().rev().filter_map(Change::mode).find(|(id, _)| key(id) == check);
         let current = match self.checks.get(&check) {
-            // The check of another instance has this ID, and is replaced.
+            // Another instance's check has this ID, so this one is not in maintenance; that check will be replaced.
             Some(other) if other.row.service_id.folded() != service_id.folded() => Mode::Serving,
             _ if self.drains.contains_key(&check) => Mode::Drained,
             _ => Mode::Maintenance,

@@ -13,7 +13,7 @@ const NOW: Instant = Instant(1_000_000_000);
 /// Number of timers to run afterwards.
 const TIMERS: usize = 16;
 
-/// A record. An attacker can compute a checksum, so input without a header gets a valid one.
+/// Fuzzes the loading of a record. An attacker can compute a checksum, so input without a header gets a valid one.
 pub fn record(bytes: &[u8]) -> Verdict {
     let sealed = if bytes.starts_with(b"{") { sealed(bytes) } else { bytes.to_vec() };
     let verdict = Record::decode(&sealed);
@@ -56,7 +56,7 @@ pub fn records() -> Seeds {
     ]
 }
 
-/// A change that the API let through: it is made or refused, and what it wrote is read again.
+/// Fuzzes a change that the API has accepted: applies it, and decodes the records that it writes.
 pub fn change(change: Change) -> Verdict {
     let mut effects = Vec::new();
     let mut local = empty();
@@ -70,7 +70,7 @@ fn empty() -> Local {
     Local::new(node, LocalOptions { persist: true, scripts: true, boot: "b".to_owned(), ..LocalOptions::default() })
 }
 
-/// Obeys the effects, lets checks fall due, and looks at what readers would.
+/// Carries out the effects, fires the timers, and checks the published view.
 fn lives_on(local: &mut Local, mut effects: Vec<Effect>) {
     let mut due = Some(NOW);
     for _ in 0..TIMERS {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 const PAIRS_MAX: usize = 64;
 const KEY_MAX: usize = 128;
 const VALUE_MAX: usize = 512;
-/// Reserved for Consul's own keys.
+/// The prefix of metadata keys that are reserved for Consul.
 const RESERVED: &str = "consul-";
 
 /// Why a service's metadata is refused. The messages are Consul's, which speak of a node even for a service.
@@ -44,7 +44,7 @@ pub enum InvalidWeights {
     Range,
 }
 
-/// What else is wrong with a service.
+/// Why a service definition is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidService {
     #[error(
@@ -59,7 +59,7 @@ pub enum InvalidService {
     NoGatewayPort(&'static str),
     #[error("service {name} cannot have both socket path {path} and address/port")]
     TwoPlaces { name: String, path: String },
-    /// No longer returned.
+    /// A sidecar was requested. This error is no longer returned.
     #[error("this release does not register sidecar proxies; leave out Connect.SidecarService")]
     Sidecar,
     #[error("A SidecarService cannot specify an ID as this is managed by the agent")]
@@ -70,7 +70,7 @@ pub enum InvalidService {
     Proxy(String),
 }
 
-/// What is reserved for Consul may be spoken of, but not be given to anything but a gateway.
+/// Validates metadata. `reserved` allows keys that start with `consul-`, as for mesh gateways and queries.
 pub fn validate_meta(meta: &BTreeMap<String, String>, reserved: bool) -> Result<(), InvalidMeta> {
     if meta.len() > PAIRS_MAX {
         return Err(InvalidMeta::TooMany);
@@ -94,7 +94,7 @@ pub fn validate_meta(meta: &BTreeMap<String, String>, reserved: bool) -> Result<
     Ok(())
 }
 
-/// Weights as numbers of any size, so that each fault gets its own words.
+/// Validates a service's weights. They are `i64`, so that negative and oversized values get their own errors.
 pub(super) fn validate_weights(passing: i64, warning: i64) -> Result<Weights, InvalidWeights> {
     if passing < 1 {
         return Err(InvalidWeights::Passing);

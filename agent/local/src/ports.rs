@@ -10,9 +10,9 @@ use std::ops::RangeInclusive;
 /// The ports that the agent may assign. A range that begins with 0 has none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PortRanges {
-    /// For sidecars that name no port.
+    /// The ports for sidecars whose definition has none.
     pub sidecars: RangeInclusive<u16>,
-    /// For the listeners of exposed checks.
+    /// The ports for the listeners of exposed checks.
     pub checks: RangeInclusive<u16>,
 }
 
@@ -36,7 +36,7 @@ pub(super) struct AssignedPorts {
 #[derive(Debug, Default)]
 pub(super) struct Ports {
     pub(super) ranges: PortRanges,
-    /// As last written.
+    /// The assigned ports as they were last written to disk.
     pub(super) stored: AssignedPorts,
     /// The ports of all persisted sidecars. `None` once the records are restored.
     pub(super) reserved: Option<BTreeSet<u16>>,
@@ -47,7 +47,7 @@ fn record_key() -> RecordKey {
 }
 
 impl Local {
-    /// Sets the ports to assign. Those in these records are kept free, as files are applied before records.
+    /// Sets the port ranges, and reserves the ports in the persisted records, since files are applied before records.
     pub fn set_ports(&mut self, ranges: PortRanges, records: &[(String, Vec<u8>)]) {
         let mut stored = AssignedPorts::default();
         let mut reserved = BTreeSet::new();

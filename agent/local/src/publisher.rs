@@ -1,22 +1,22 @@
-//! Publishes immutable maps at a cost that depends on what has changed, by updating one that readers have released.
+//! Publishes immutable snapshots of a map. It updates a snapshot that readers have released, instead of copying it all.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// One for readers, one that the hub may still hold, and one to update.
+/// Maximum number of earlier snapshots: one that readers hold, one that the hub may still hold, and one to update.
 const VERSIONS_MAX: usize = 3;
 
 #[derive(Debug, Default)]
 pub(super) struct Publisher<K, V> {
     current: Version<K, V>,
-    /// The oldest first.
+    /// The earlier snapshots, oldest first.
     earlier: Vec<Version<K, V>>,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Version<K, V> {
     map: Arc<BTreeMap<K, V>>,
-    /// The keys that have changed since it was published.
+    /// The keys that have changed since this snapshot was published.
     stale: BTreeSet<K>,
 }
 
@@ -26,7 +26,7 @@ impl<K: Ord + Clone, V: Clone> Publisher<K, V> {
         self.current.stale.insert(key.clone());
     }
 
-    /// The same map as before, unless a key was invalidated.
+    /// Returns a current snapshot; the same one as before unless a key was invalidated.
     pub(super) fn publish(&mut self, value_of: impl Fn(&K) -> Option<V>) -> Arc<BTreeMap<K, V>> {
         if self.current.stale.is_empty() {
             return Arc::clone(&self.current.map);

@@ -23,7 +23,7 @@ pub enum RecordKind {
     CheckState,
     /// The ports that the agent has assigned.
     Ports,
-    /// What the servers last said about a service.
+    /// A service's tags from the catalog, and whether the servers have denied its registration.
     ServiceState,
 }
 
@@ -31,7 +31,7 @@ pub enum RecordKind {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RecordKey {
     pub kind: RecordKind,
-    /// Folded, because ids are compared regardless of case.
+    /// The ID in lower case, because IDs are compared regardless of case.
     id: String,
 }
 
@@ -88,7 +88,7 @@ pub(super) enum DrainEnd {
     At(u64),
 }
 
-/// Parses the object twice, since `flatten` would buffer it in several times its size.
+/// Reads a check and its placement. Parses the object twice, since `flatten` would buffer several times its size.
 fn read_check<'de, D: Deserializer<'de>>(deserializer: D) -> Result<(Box<CheckSpec>, Placement), D::Error> {
     #[derive(Deserialize)]
     struct Extension {

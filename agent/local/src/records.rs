@@ -6,7 +6,7 @@ use crate::checks::{CheckSpec, Placement, SpecError};
 use lictor_catalog::model::CheckId;
 use lictor_catalog::{Service, Status};
 
-/// A service, which goes with another one if it `is_sidecar`.
+/// The record of a service. With `is_sidecar`, it is deregistered together with the service that it proxies.
 pub fn registration(service: Service, token: String, is_sidecar: bool) -> Write {
     let id = service.id.clone();
     put(RecordKind::Service, &id, &Record::Service { service: Box::new(service), token: token.into(), is_sidecar })
@@ -16,12 +16,12 @@ pub fn check(spec: &CheckSpec, placement: Placement) -> Write {
     put(RecordKind::Check, &spec.id, &Record::Check { spec: Box::new(spec.clone()), placement })
 }
 
-/// The default checks of a sidecar.
+/// The records of a sidecar's default checks.
 pub fn sidecar_checks(sidecar: &Service, token: &str) -> Result<Vec<Write>, SpecError> {
     Ok(crate::sidecar::default_checks(sidecar, token)?.iter().map(|spec| check(spec, Placement::Embedded)).collect())
 }
 
-/// Maintenance of a service, or of the node if the ID is empty.
+/// The record of a service's maintenance, or of the node's if the ID is empty.
 pub fn maintenance(service_id: &str, reason: &str) -> Write {
     drain(service_id, reason, None)
 }

@@ -1,4 +1,4 @@
-//! Deregistrations that no client of this agent has requested: of services that stay critical, and on a request through
+//! Deregistrations that no local client has requested: of services that stay critical, and those requested through
 //! another agent.
 
 use super::change::Change;
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 /// How often critical services are checked for removal.
 const REAP_INTERVAL: Duration = Duration::from_secs(30);
-/// An older request has lost its sender, and the instance may have been deployed again since.
+/// Maximum age of a removal request. After that, its sender is gone and the instance may have been deployed again.
 const REQUEST_AGE_MAX: Duration = Duration::from_secs(60);
 const EXPIRED: &str =
     "by its clock, the request is over a minute old; check the clocks of that machine and of the leader";
@@ -41,7 +41,7 @@ impl Local {
 
         let has_limit =
             |check: &Key| self.checks[check].spec.as_ref().is_some_and(|spec| spec.deregister_after.is_some());
-        // A proxy goes with its service, and an alias is also critical during maintenance.
+        // The default skips sidecars, which go with their service, and aliases, which fail in maintenance too.
         let is_independent = !service.is_sidecar && !matches!(spec.kind, Kind::Alias { .. });
         let takes_default = || is_independent && !service.from_file && !self.checks_of(&key).any(has_limit);
         match (spec.deregister_after, self.default_deregister_after) {
@@ -101,8 +101,8 @@ impl Local {
         self.reap_at.get_or_insert(now + REAP_INTERVAL);
     }
 
-    /// Deregisters the service of a [request](Check::removal_request). If it stays, returns the write that says why.
-    /// `listed` is the service's row in the catalog.
+    /// Deregisters the service named by a [removal request](Check::removal_request), or returns the write that says why
+    /// not. `listed` is the service's row in the catalog.
     pub fn remove_on_request(
         &mut self,
         now: Instant,
@@ -117,7 +117,7 @@ impl Local {
         let service = self.services.get(&key)?;
 
         let age = request.removal_requested_ms().map(|sent| Duration::from_millis(sent.abs_diff(self.unix_ms(now))));
-        // Its sender's permission was checked for the service that had this ID in the catalog.
+        // Require the same name: the sender was authorized for the service that had this ID in the catalog.
         let output = if request.service_name != service.row.name {
             OTHER_SERVICE.to_owned()
         } else if service.from_file {
@@ -139,8 +139,8 @@ impl Local {
         Some((Command::Register(Box::new(register)), self.credential_of(&key)))
     }
 
-    /// Whether the catalog lacked the latest registration when it got the request. Only a registration that changes
-    /// nothing has to be judged by the dates of two machines.
+    /// Whether the service was registered again after the removal request. Only for an unchanged registration does this
+    /// compare the clocks of two machines.
     fn was_registered_after(&self, service: &LocalService, request: &Check, listed: &Service) -> bool {
         let key = listed.id.folded();
         let is_staged = self.has_staged_registration(&key);

@@ -152,7 +152,7 @@ impl Local {
                 }
                 Ok(Record::State(state)) => states.push(state),
                 Ok(Record::ServiceState(state)) => service_states.push(state),
-                // `set_ports` has read it.
+                // `set_ports` has already read this record.
                 Ok(Record::Ports(_)) => {}
                 Err(bad) => {
                     damaged = true;
@@ -181,7 +181,7 @@ impl Local {
             }
         }
 
-        // A record without a service may belong to a damaged one.
+        // Keep orphaned records if any record is damaged: the damaged one may be their service.
         if !damaged {
             writes.extend(orphans);
         }

@@ -1,5 +1,5 @@
-//! What the servers last said about this agent's services: the tags that the catalog owns (`enable_tag_override`), and
-//! which registrations they have denied.
+//! What the servers last reported about this agent's services: the tags that the catalog owns (`enable_tag_override`),
+//! and which registrations they have denied.
 //!
 //! Both are stored. The catalog forgets the tags when the agent leaves, and the next start may find no servers.
 
@@ -26,7 +26,7 @@ pub(super) struct ServiceState {
     tags: Vec<String>,
     defined: Option<DefinedTags>,
     is_denied: bool,
-    /// Unused, but 0.4.0 reads no record without it.
+    /// Unused, but 0.4.0 cannot read a record without this field.
     boot: String,
 }
 
@@ -44,20 +44,20 @@ impl ServiceState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct DefinedTags {
     pub(super) tags: Vec<String>,
-    /// A request has stated them, or a file has changed them. Until their write is acknowledged, the catalog's are outdated.
+    /// Whether a request or a file has set these tags, and the catalog has yet to acknowledge them.
     is_pending: bool,
-    /// The instance lost some when the catalog lacked it, and has got no others since. The next request states them again.
+    /// Whether some of these tags were dropped while the catalog lacked the instance. The next request restores them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     are_lost: bool,
 }
 
 impl LocalService {
-    /// Whether the catalog decides its tags now.
+    /// Whether the service currently takes its tags from the catalog.
     pub(super) fn follows_catalog(&self) -> bool {
         self.defined.as_ref().is_some_and(|defined| !defined.is_pending)
     }
 
-    /// Whether its tags must be written, whatever the catalog is believed to have.
+    /// Whether the service's tags must be written, whatever the catalog is believed to have.
     pub(super) fn has_pending_tags(&self) -> bool {
         self.defined.as_ref().is_some_and(|defined| defined.is_pending)
     }
@@ -69,7 +69,7 @@ impl Local {
         self.services.values().any(LocalService::follows_catalog)
     }
 
-    /// Gives a definition that is being put the adopted tags, unless its own have changed.
+    /// Keeps the tags adopted from the catalog when a service is defined again, unless the defined tags have changed.
     pub(super) fn define_tags(&mut self, key: &Key, service: &mut Service) -> Option<DefinedTags> {
         let old = self.services.get(key);
         let old_defined = old.and_then(|old| old.defined.as_ref());
@@ -87,7 +87,7 @@ impl Local {
         service.enable_tag_override.then(|| DefinedTags { tags: service.tags.clone(), is_pending, are_lost: false })
     }
 
-    /// The state that a request gives to a service with `enable_tag_override`, unless it repeats the last definition.
+    /// The tag state that a registration sets with `enable_tag_override`; `None` if it repeats the last definition.
     pub(super) fn requested_state(&self, spec: &ServiceSpec, replace_checks: CheckReplacement) -> Option<ServiceState> {
         let states_tags = spec.service.enable_tag_override && !self.is_repetition(spec, replace_checks);
         states_tags.then(|| self.pending_state(spec.service.id.folded(), spec.service.tags.clone()))
@@ -114,7 +114,7 @@ impl Local {
         last == spec.service && spec.checks.iter().all(has_check) && !drops_checks && !defined.are_lost
     }
 
-    /// Applies the result of [`Local::requested_state`] to the service, once that is put.
+    /// Applies the result of [`Local::requested_state`] to the service, once that is registered.
     pub(super) fn state_tags(&mut self, state: ServiceState) {
         if let Some(entry) = self.services.get_mut(&state.key) {
             entry.defined = state.defined;
@@ -134,8 +134,8 @@ impl Local {
         }
     }
 
-    /// Keeps only the tags that definition and catalog shared. The catalog lacks the instance, so another one may have
-    /// taken over its role.
+    /// Drops the tags that only the catalog had added. Called when the catalog lacks the instance, because another one
+    /// may have taken over the role that those tags mark.
     pub(super) fn drop_added_tags(&mut self, key: &Key) {
         if let Some(LocalService { row, defined: Some(defined), .. }) = self.services.get(key) {
             let shared: Vec<String> = row.tags.iter().filter(|tag| defined.tags.contains(tag)).cloned().collect();
@@ -145,8 +145,8 @@ impl Local {
         }
     }
 
-    /// Called when the agent first sees its services in the catalog. A program that starts with its agent may have
-    /// repeated its registration before the agent could know that the catalog has lost it.
+    /// Restores the defined tags of services that were registered again but are missing from the catalog. Called at the
+    /// first read of the catalog: a program may have repeated its registration before the agent knew of the loss.
     pub(super) fn state_repeated_tags(&mut self, is_listed: impl Fn(&Key) -> bool) {
         let repeated = self
             .services

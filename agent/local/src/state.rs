@@ -26,7 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// An id, folded for comparison.
+/// An ID in lower case, for comparison.
 pub type Key = Arc<str>;
 
 /// This agent's services, as readers see them.
@@ -40,7 +40,7 @@ const STAGED_MAX: usize = 4096;
 /// A disk counts as stalled once a change has waited for it this long.
 const STALLED_AFTER: Duration = Duration::from_secs(10);
 
-/// How fast past changes of a status are forgotten if `check_flap_half_life` is not set.
+/// The half-life of the flap penalty if `check_flap_half_life` is not set.
 const FLAP_HALF_LIFE: Duration = Duration::from_secs(60);
 /// The output of a check that is flapping. It does not change, so that it causes no writes to the catalog.
 const FLAPPING_OUTPUT: &str =
@@ -95,20 +95,20 @@ pub enum Acceptance {
 pub(super) struct LocalService {
     pub(super) row: Arc<Service>,
     pub(super) token: String,
-    /// Defined in a configuration file rather than through the API: not persisted.
+    /// Whether the service comes from a configuration file rather than the API. Such a service is not persisted.
     pub(super) from_file: bool,
-    /// Registered with its service, and deregistered with it.
+    /// Whether this is a sidecar, which is registered and deregistered with its service.
     pub(super) is_sidecar: bool,
-    /// `None` without `enable_tag_override`.
+    /// The tags in the service's definition; `None` without `enable_tag_override`.
     pub(super) defined: Option<DefinedTags>,
-    /// When it was last registered again without a change, which the catalog does not show.
+    /// When the service was last registered again without a change, which the catalog does not show.
     pub(super) repeated_at: Option<Instant>,
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct LocalCheck {
     pub(super) row: Arc<Check>,
-    /// `None` for a maintenance check, which is never run.
+    /// The check's definition; `None` for a maintenance check, which is never run.
     pub(super) spec: Option<Arc<CheckSpec>>,
     pub(super) from_file: bool,
     pub(super) critical_since: Option<Instant>,
@@ -128,7 +128,7 @@ pub struct Local {
     pub(super) scheduler: Checks,
     /// Changes that wait for the disk.
     pub(super) staged: BTreeMap<Ticket, Change>,
-    /// When each ticket without a result was issued, including those of changes that are in effect.
+    /// When each outstanding disk write was requested, including those of changes that took effect without waiting.
     open_tickets: BTreeMap<Ticket, Instant>,
     last_ticket: u64,
     /// Services that changed, or whose checks did, since anti-entropy last looked; the empty key stands for the node's
@@ -143,7 +143,7 @@ pub struct Local {
     /// The maintenance checks that are drains, and when each ends by itself.
     pub(super) drains: BTreeMap<Key, Option<Instant>>,
     pub(super) denied: DeniedServices,
-    /// Services whose adopted tags or denial have changed since they were stored.
+    /// Services whose tags from the catalog, or whose denial by the servers, have changed since they were persisted.
     pub(super) unsaved_services: BTreeSet<Key>,
     pub(super) ports: Ports,
     pub(super) exposure: Exposure,
@@ -154,7 +154,7 @@ pub struct Local {
     /// The services that are exempt from `deregister_critical_service_after`.
     pub(super) protected: BTreeSet<Key>,
     pub(super) default_deregister_after: Option<Duration>,
-    /// Until the records are restored, the states that definitions begin with must not replace them.
+    /// Whether the records on disk have been restored. Until then, initial check statuses must not overwrite them.
     pub(super) is_restored: bool,
 }
 
@@ -196,7 +196,7 @@ impl Local {
         }
     }
 
-    /// Takes the limits of outputs from settings that were read again.
+    /// Applies reloaded settings for check outputs.
     pub fn configure(&mut self, options: LocalOptions) {
         self.options = LocalOptions {
             output_max: options.output_max,
@@ -206,7 +206,7 @@ impl Local {
         };
     }
 
-    /// Returns whether the node has changed.
+    /// Sets this agent's node, and returns whether it has changed.
     pub fn set_node(&mut self, node: Node) -> bool {
         let changed = *self.node != node;
         self.node = Arc::new(node);
@@ -268,13 +268,13 @@ impl Local {
             self.commit_staged(now, &id.folded(), effects);
         }
         self.commit(now, change, effects)?;
-        // Writes without a ticket are repeated until they succeed. The ticket after them reports the first attempt.
+        // Without a ticket, failed writes are retried. The ticket requested below reports the first attempt.
         effects.push(Effect::Persist { ticket: None, writes });
         self.settle(now, effects);
         Ok(self.request_write(now, Vec::new(), effects).map_or(Acceptance::Done, Acceptance::Waiting))
     }
 
-    /// `None` if too many changes wait for the disk.
+    /// Requests a disk write, and returns its ticket; `None` if too many changes wait for the disk.
     fn request_write(&mut self, now: Instant, writes: Vec<Write>, effects: &mut Vec<Effect>) -> Option<Ticket> {
         if self.open_tickets.len() >= STAGED_MAX {
             return None;
@@ -305,7 +305,7 @@ impl Local {
         self.open_tickets.remove(&ticket);
         let Some(change) = self.staged.remove(&ticket) else { return Ok(()) };
         if let (Change::Drain(drain), Err(_)) = (&change, &result) {
-            // The catalog may have its check already, which anti-entropy must remove.
+            // The servers may have written the drain's check already, so anti-entropy must remove it.
             self.touch(&drain.service_id.folded());
             self.settle(now, effects);
         }
@@ -399,8 +399,8 @@ impl Local {
         }
     }
 
-    /// Ends every operation: updates exposed checks, aliases and contacts, starts the checks that are due, and reports if the view
-    /// has changed.
+    /// Finishes an operation: updates exposed checks, aliases and port states, starts the checks that are due, and
+    /// reports if the view has changed.
     pub fn settle(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         self.route_checks(effects);
         self.update_aliases(now, effects);
@@ -469,7 +469,7 @@ impl Local {
         }
     }
 
-    /// Flapping is recognized even if it is not damped.
+    /// The half-life of the flap penalty. With damping off the default applies, so that flapping is still reported.
     const fn flap_half_life(&self) -> Duration {
         if self.options.flap_half_life.is_zero() { FLAP_HALF_LIFE } else { self.options.flap_half_life }
     }
@@ -494,7 +494,7 @@ impl Local {
         self.scheduler.conditions()
     }
 
-    /// The runtime reports a write that fails, but cannot report one that never returns.
+    /// The condition for a disk write that hangs. The runtime reports only writes that fail.
     pub fn disk_condition(&self, now: Instant) -> Option<Condition> {
         let (_, issued) = self.open_tickets.first_key_value()?;
         let detail = "a write of the agent's registrations does not complete";

@@ -61,7 +61,7 @@ const NEW_SERVER_DELAY: Duration = Duration::from_secs(3);
 /// How long to wait for an answer before it is considered lost.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The instances that were taken out here, and that the catalog may still serve. The empty key stands for the node.
+/// The instances that failed or were removed locally, but that the catalog may still serve. The empty key is the node.
 pub type WithdrawnServices = Arc<BTreeSet<Key>>;
 
 /// Identifies a fetch or a push.
@@ -74,7 +74,7 @@ pub enum SyncEffect {
     /// Read all rows of this node from the leader and pass them to [`AntiEntropy::fetched`].
     Fetch {
         ticket: SyncTicket,
-        /// The fingerprint of the rows as they were last read, if that is still what is known.
+        /// The fingerprint of the last read, unless the agent has written since.
         known: Option<u64>,
     },
     /// Write this, and pass the answer to [`AntiEntropy::pushed`].
@@ -85,7 +85,7 @@ pub enum SyncEffect {
     },
     /// For the metrics: how long a local change took to reach the catalog.
     Told(Duration),
-    /// For the log.
+    /// A message to log.
     Info(String),
     Warn(String),
 }
@@ -96,7 +96,7 @@ pub enum SyncError {
     /// The token is unknown or lacks a permission.
     #[error("{0}")]
     Denied(String),
-    /// The catalog differs from what was believed.
+    /// The catalog has refused the write, because its state differs from the agent's copy.
     #[error("the catalog refused it: {0:?}")]
     Refused(Refusal),
     #[error("{0}; trying again soon")]
@@ -142,11 +142,11 @@ struct Push {
     command: Command,
     credential: Credential,
     since: Instant,
-    /// Sent before [`AntiEntropy::resync`]: its result may refer to an earlier token or catalog.
+    /// Whether the push predates [`AntiEntropy::resync`], so its result may refer to an earlier token or catalog.
     outdated: bool,
 }
 
-/// Why the catalog last refused a unit.
+/// Why the catalog last refused a write of the node or of one service.
 #[derive(Debug)]
 struct LastRefusal {
     kind: ConditionKind,
@@ -165,11 +165,11 @@ pub struct AntiEntropy {
     remote: Option<RemoteState>,
     /// The fingerprint of the last read, as long as nothing was written since.
     fingerprint: Option<u64>,
-    /// The units that may differ from the catalog.
+    /// The subjects (node, coordinate or services) that may differ from the catalog.
     dirty: BTreeSet<Unit>,
     order: WriteOrder,
     withdrawn: WithdrawnServices,
-    /// Services with local changes that the catalog does not have yet, since when.
+    /// The services with local changes that the catalog lacks, and the time of each one's first such change.
     unsynced_since: BTreeMap<Key, Instant>,
     /// The pushes under way.
     pushes: BTreeMap<SyncTicket, Push>,
@@ -185,7 +185,7 @@ pub struct AntiEntropy {
     leader_known: bool,
     /// Whether this process has ever known which of its services the catalog has.
     has_seen_node: bool,
-    /// The only write that is left is the removal of the node.
+    /// Whether the agent is leaving, so that the only remaining write is the removal of the node.
     is_removing_node: bool,
     /// Outputs whose push is delayed.
     delayed_outputs: DelayedOutputs,
@@ -195,7 +195,7 @@ pub struct AntiEntropy {
     overwrite: Option<twin::Overwrite>,
     retries: Retries,
     failed_pushes: FailedPushes,
-    /// `remote` is known to be missing or wrong, so changes may depend on the next read.
+    /// Whether `remote` is known to be missing or wrong, so that writes may have to wait for the next read.
     needs_read: bool,
     failures: FailureLog,
     /// The node's coordinate, and when it is next compared with the catalog's.
@@ -258,7 +258,7 @@ impl AntiEntropy {
         }
     }
 
-    /// The number of living members: the more there are, the less often each one runs a full sync.
+    /// Sets the number of live members. The more there are, the less often each one runs a full sync.
     pub const fn set_members(&mut self, members: usize) {
         self.members = members;
     }
@@ -298,7 +298,7 @@ impl AntiEntropy {
         self.advance(now, local, rng, effects);
     }
 
-    /// A server appeared: what failed without one may work now.
+    /// Schedules a full sync after a server has appeared, since failed requests may succeed now.
     pub fn server_appeared(&mut self, now: Instant, rng: &mut Rng) {
         self.schedule_full_sync(now + NEW_SERVER_DELAY + rng.span(NEW_SERVER_DELAY * stretch(self.members)));
     }
@@ -308,7 +308,7 @@ impl AntiEntropy {
         self.unsynced_since.entry(Arc::clone(service)).or_insert(since);
     }
 
-    /// [`Local::view`] has changed.
+    /// Pushes the local changes. Call it when [`Local::view`] has changed.
     pub fn local_changed(&mut self, now: Instant, local: &mut Local, rng: &mut Rng, effects: &mut Vec<SyncEffect>) {
         self.advance(now, local, rng, effects);
     }
@@ -333,7 +333,7 @@ impl AntiEntropy {
             if !local.checks.contains_key(&check) {
                 self.delayed_outputs.remove(&(Arc::clone(&service), check));
             }
-            // The entry in `until` stays while the check exists: it tells the comparison that the output is due.
+            // Keep the expired entry in `until` while the check exists: it marks the output as due.
             self.dirty.insert(Unit::Service(service));
         }
 
@@ -389,7 +389,7 @@ impl AntiEntropy {
         SyncTicket(self.last_ticket)
     }
 
-    /// Notes that instances may differ from the catalog, and for which of them that would be an addition.
+    /// Marks instances as possibly differing from the catalog, and records which are additions (new or not critical).
     fn mark_dirty(&mut self, keys: BTreeSet<Key>, local: &Local) {
         let mut others = Vec::new();
         for key in &keys {
@@ -403,14 +403,14 @@ impl AntiEntropy {
                 _ => others.push(key),
             }
         }
-        // Among changes that are made together, as by a reload, the additions count as earlier.
+        // Cancel after adding: among simultaneous changes, as in a reload, withdrawals must wait for the additions.
         for key in others {
             self.order.cancel_addition(key);
         }
         self.dirty.extend(keys.into_iter().map(Unit::Service));
     }
 
-    /// Has this agent's DNS omit an instance that the catalog may still serve. A new one whose checks have yet to pass is not such.
+    /// Hides a failed or removed instance from this agent's DNS until the catalog catches up. New instances are exempt.
     fn note_withdrawal(&mut self, key: &Key, local: &Local) {
         let is_listed = self.remote.as_ref().is_some_and(|remote| remote.services.contains_key(key));
         let is_new = local.services.contains_key(key) && !is_listed;
@@ -478,7 +478,7 @@ impl AntiEntropy {
         }
         self.remote = Some(remote);
 
-        // What has waited for the last additions must not wait until nothing else is left to push.
+        // Requeue the withdrawals whose additions are done now, instead of when nothing else is left to push.
         self.dirty.extend(self.order.take_ready().into_iter().map(Unit::Service));
         self.send_queued(now, local, effects);
 

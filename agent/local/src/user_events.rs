@@ -1,5 +1,5 @@
-//! The user events that this agent has received and that are meant for it, the latest last. Whether one is meant for it
-//! depends, as in Consul, on the node's name and on its services and their tags.
+//! The user events that this agent has received. As in Consul, it keeps only those whose filters match its node name,
+//! services and tags.
 
 use lictor_catalog::Service;
 use lictor_catalog::model::ServiceId;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 /// Maximum number of events kept; the oldest are dropped.
 const EVENTS_MAX: usize = 256;
 
-/// See the module documentation.
+/// The most recent user events that match this agent, oldest first.
 #[derive(Debug)]
 pub struct ReceivedEvents {
     recent: Arc<[Arc<UserEvent>]>,
@@ -23,7 +23,7 @@ impl Default for ReceivedEvents {
 }
 
 impl ReceivedEvents {
-    /// What readers see.
+    /// The events, oldest first.
     pub fn recent(&self) -> Arc<[Arc<UserEvent>]> {
         Arc::clone(&self.recent)
     }

@@ -63,7 +63,7 @@ impl Local {
         }
     }
 
-    /// Whether a change takes effect only once it is on disk: a registration, or what must follow one that still waits.
+    /// Whether a change takes effect only once it is on disk: a registration, or a change behind a pending one.
     pub(super) fn needs_disk(&self, change: &Change) -> bool {
         match change {
             Change::DeregisterService(_) => false,
@@ -107,7 +107,7 @@ impl Local {
             return Ok(ChangePlan::Writes(Vec::new()));
         }
         let mut writes = vec![records::registration(spec.service.clone(), spec.token.clone(), is_sidecar)];
-        // In the same transaction, or a crash could leave the new definition with the adopted tags of the old one.
+        // Write the tag state in the same batch, or a crash could pair the new definition with the old tags.
         writes.extend(self.requested_state(spec, replace_checks).map(ServiceState::into_write));
         for check in &spec.checks {
             writes.push(records::check(check, Placement::Embedded));

@@ -5,8 +5,8 @@ use super::kind::UNIX;
 use super::protocol::InvalidProtocol;
 use std::fmt;
 
-/// `host:port`, a unix socket, or a URL. Users try the connection strings of other programs, and outputs are published, so it
-/// prints `***` for everything that could be a credential. A usable address still leads to the same target then.
+/// A check's address: `host:port`, a unix socket, or a URL. It is displayed with `***` for anything that could be a
+/// credential, because check outputs are public. A valid address still leads to the same target after that.
 pub(super) struct Address<'a> {
     text: &'a str,
     database: Result<Option<Database>, InvalidProtocol>,
@@ -17,7 +17,7 @@ impl<'a> Address<'a> {
         Self { text, database: Database::parse(text) }
     }
 
-    /// `None` unless it is a valid URL of a database.
+    /// The database that the address names; `None` unless it is a valid database URL.
     pub(super) fn database(&self) -> Option<&Database> {
         self.database.as_ref().ok()?.as_ref()
     }
@@ -25,7 +25,7 @@ impl<'a> Address<'a> {
     /// Where the part to hide ends; `None` if there is none.
     fn secret_end(&self) -> Option<usize> {
         match &self.database {
-            // The check needs the user, and a password has been refused.
+            // Hide nothing: the check needs the user name, and a URL with a password is invalid.
             Ok(Some(database)) if !database.has_secret_user() => None,
             Ok(None) if self.text.starts_with(UNIX) => None,
             // Parameters may hold a password anywhere.

@@ -8,7 +8,7 @@ pub fn follow<'a>(checks: impl Iterator<Item = &'a Check>) -> (Status, String) {
     let mut found = None;
     for check in checks {
         if check.status > status || found.is_none() {
-            // The reason of another alias is left out: two that follow each other would repeat it for ever.
+            // Omit another alias's output: two aliases of each other would nest their outputs without end.
             let why = if check.kind == KIND { "" } else { check.output.as_str() };
             found = Some(format!("Aliased check {:?} failing: {why}", check.name));
             status = check.status;
@@ -22,12 +22,12 @@ pub fn follow<'a>(checks: impl Iterator<Item = &'a Check>) -> (Status, String) {
     (status, text)
 }
 
-/// Whether it is an alias that fails for the maintenance of its service, as a proxy's does during a drain.
+/// Whether a check is an alias that fails because its target is in maintenance, as a proxy's does during a drain.
 pub fn follows_maintenance(check: &Check) -> bool {
     check.kind == KIND && check.output.starts_with(r#"Aliased check "Service Maintenance Mode""#)
 }
 
-/// The word in `Type`.
+/// The `Type` of an alias check.
 pub const KIND: &str = "alias";
 
 #[cfg(test)]

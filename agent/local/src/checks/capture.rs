@@ -1,4 +1,4 @@
-//! Output of bounded size. Of a probe's output the end is kept, where errors are; of a TTL report the beginning.
+//! Check output of bounded size. A probe's output keeps its end, where errors are; a TTL update keeps its beginning.
 
 use std::collections::VecDeque;
 
@@ -15,7 +15,7 @@ impl CapturedOutput {
         String::from_utf8_lossy(&self.tail).into_owned()
     }
 
-    /// Whether something was dropped.
+    /// Whether the output was truncated.
     pub(crate) fn cut(&self) -> bool {
         self.total > self.tail.len() as u64
     }

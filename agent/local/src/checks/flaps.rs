@@ -9,9 +9,9 @@ use std::time::Duration;
 
 /// Penalty at which a check starts flapping.
 const FLAPPING_THRESHOLD: f64 = 2.5;
-/// Penalty below which it is steady again.
+/// Penalty below which a check stops flapping.
 const STEADY_THRESHOLD: f64 = 1.0;
-/// So a check is steady at most two half-lives after its last change.
+/// Maximum penalty, so that a check stops flapping at most two half-lives after its last change.
 const PENALTY_MAX: f64 = 4.0;
 
 /// The recent changes of one check.
@@ -20,7 +20,7 @@ pub struct Flaps {
     penalty: f64,
     at: Instant,
     last: Option<Status>,
-    /// The worst status since it was steady.
+    /// The worst status since the check was last steady.
     worst: Status,
     flapping: bool,
 }
@@ -38,7 +38,7 @@ impl Flaps {
         self.flapping.then_some(self.worst)
     }
 
-    /// Whether it is flapping, also long after its last result.
+    /// Whether the check is flapping at this time, which may be long after its last result.
     pub(crate) fn is_flapping_at(&self, now: Instant, half_life: Duration) -> bool {
         self.flapping && self.penalty_at(now, half_life) >= STEADY_THRESHOLD
     }

@@ -1,4 +1,4 @@
-//! The checks that a monitor runs for the catalog's targets.
+//! Converts between check definitions in the catalog and the checks that a monitor (an agent) runs for other nodes.
 
 use super::database::Database;
 use super::protocol::InvalidProtocol;
@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 
 const THRESHOLDS: &str = "Thresholds";
 
-/// The first kind that a definition names. It is never a script.
+/// The kind of check that a definition describes; the first, if it has several. It is never a script.
 pub fn kind(definition: &CheckDefinition) -> Result<Kind, InvalidProtocol> {
     let extra = definition.extra();
     let text = |name| extra.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
@@ -23,7 +23,7 @@ pub fn kind(definition: &CheckDefinition) -> Result<Kind, InvalidProtocol> {
     } else if !tcp.is_empty() {
         match Database::parse(&tcp) {
             Ok(Some(database)) if database.has_password() => return Err(InvalidProtocol::PublishedPassword),
-            // Such a URL may have a password too.
+            // Refuse an invalid database URL, since it may contain a password too.
             Err(invalid) if !is_mysql_url(&tcp) => return Err(invalid),
             _ => {}
         }
@@ -44,7 +44,7 @@ pub fn endpoint(definition: &CheckDefinition) -> Option<(String, u16)> {
     kind(definition).ok()?.endpoint()
 }
 
-/// The definition from which [`kind`] gives the check's kind back, or one with its TTL.
+/// Converts a check to its definition in the catalog. Except for TTL checks, [`kind`] is the inverse.
 ///
 /// # Errors
 /// Why monitors would not run it.
@@ -116,7 +116,7 @@ pub fn thresholds(definition: &CheckDefinition) -> Option<[u32; 3]> {
     serde_json::from_value(definition.extra().remove(THRESHOLDS)?).ok()
 }
 
-/// Without thresholds. `name` is `NODE/CHECK`. The error is why monitors do not run it.
+/// The check that performs a test, without thresholds. `name` is `NODE/CHECK`. Fails if monitors cannot run the test.
 pub fn spec(name: &str, test: &Test) -> Result<CheckSpec, Unsupported> {
     let kind = match test {
         Test::Ping(host) => Kind::Ping(host.clone()),

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 /// Whether a check was defined inside its service or on its own, which decides how unset durations are shown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Placement {
-    /// Also checks that no agent runs, such as maintenance.
+    /// Defined inside its service. Checks that no agent runs, such as maintenance, count as embedded too.
     #[default]
     Embedded,
     Standalone,
@@ -27,7 +27,7 @@ impl Placement {
         *self == Self::Embedded
     }
 
-    /// The value of [`Check::definition`] for a check of this service; the empty id stands for the node.
+    /// The [`Check::definition`] that records this placement: an empty one for a standalone check of a service.
     pub(crate) fn marker(self, service_id: &str) -> Option<Box<CheckDefinition>> {
         (self == Self::Standalone && !service_id.is_empty()).then(Box::default)
     }

@@ -1,4 +1,4 @@
-//! One run of a check, its outcome, and what that means. Plain values.
+//! Plain values for one run of a check (a probe), its outcome, and the status that results.
 
 use super::capture::CapturedOutput;
 use super::kind::TlsOptions;
@@ -19,7 +19,7 @@ pub enum Probe {
         headers: BTreeMap<String, Vec<String>>,
         body: String,
         tls: TlsOptions,
-        /// At most ten are followed.
+        /// Whether to follow redirects, up to ten.
         follow_redirects: bool,
         timeout: Duration,
         /// Maximum number of bytes kept from the end of the answer's body.
@@ -28,7 +28,7 @@ pub enum Probe {
     },
     Tcp {
         address: String,
-        /// With a TLS handshake.
+        /// The options for a TLS handshake; `None` for plain TCP.
         tls: Option<TlsOptions>,
         timeout: Duration,
         expect: Option<Expectation>,
@@ -38,7 +38,7 @@ pub enum Probe {
     /// Asks a service for its health (`grpc.health.v1`).
     Grpc {
         address: String,
-        /// Empty for the server as a whole.
+        /// The name of the gRPC service; empty for the server as a whole.
         service: String,
         tls: Option<TlsOptions>,
         timeout: Duration,
@@ -59,9 +59,9 @@ pub enum Probe {
     /// Looks into the catalog for the checks of another node, or of a service there.
     Alias {
         node: String,
-        /// Empty for the node alone.
+        /// The ID of the service; empty to follow only the node's checks.
         service: String,
-        /// The token with which they are read.
+        /// The token with which the checks are read.
         token: Secret,
     },
     Udp {
@@ -91,7 +91,7 @@ pub enum Probe {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expectation {
     pub pattern: String,
-    /// The matches of one service take turns with those of others.
+    /// The service of the check. Services take turns at matching, so that one cannot delay the others.
     pub service: Arc<str>,
 }
 
@@ -112,7 +112,7 @@ impl Probe {
         }
     }
 
-    /// Names the service that pays for the matches.
+    /// Sets the service whose turn at matching this probe's pattern uses.
     pub(super) fn charge_to(&mut self, service: &Arc<str>) {
         if let Self::Http { expect: Some(expect), .. } | Self::Tcp { expect: Some(expect), .. } = self {
             expect.service = Arc::clone(service);
@@ -128,7 +128,7 @@ pub enum Outcome {
     /// A TCP connection was established, a UDP peer did not refuse the datagram, a gRPC service is healthy, or an HTTP/2
     /// ping was answered.
     Connected,
-    /// A process ended by itself: `None` when a signal ended it.
+    /// A process ended by itself. `code` is `None` if a signal ended it.
     Exited { code: Option<i32>, output: CapturedOutput },
     /// A process did not end in time and was killed, with all processes that it started.
     TimedOut { output: CapturedOutput },
@@ -139,22 +139,22 @@ pub enum Outcome {
     Lacking(String),
     /// The checks that an alias follows, or a Windows service, have this status.
     Followed { status: Status, output: String },
-    /// The run was cancelled; it says nothing.
+    /// The run was cancelled, and says nothing about the target.
     Stopped,
     /// A monitor may not make this probe, for this reason.
     Forbidden(String),
     /// The outcome of a probe whose peer has a certificate that expires within so many days.
     Expiring { outcome: Box<Self>, days: u64 },
-    /// A database serves, but has denied this to the check.
+    /// A database works, but has denied the check's login or command with this message.
     Denied(String),
-    /// As [`Self::Failed`], with what the probe has found at its address.
+    /// As [`Self::Failed`], with the state of the port that the probe has observed.
     Failure { cause: String, contact: Contact },
     /// A database that should have only one primary says that it is the primary.
     Primary,
 }
 
 impl Outcome {
-    /// `None` if it says nothing about an address.
+    /// The state of the target's port that this outcome shows; `None` if it shows none.
     pub fn contact(&self) -> Option<Contact> {
         match self {
             Self::Answered { .. } | Self::Connected | Self::Denied(_) | Self::Primary => Some(Contact::Responds),
@@ -164,7 +164,7 @@ impl Outcome {
         }
     }
 
-    /// Sets or removes the contact of a failure. Other outcomes stay as they are.
+    /// Sets or removes the port state of a failure. Other outcomes stay as they are.
     #[must_use]
     pub fn with_contact(self, contact: Option<Contact>) -> Self {
         match (self, contact) {
@@ -178,12 +178,12 @@ impl Outcome {
     }
 }
 
-/// What an outcome means.
+/// The status and output that an outcome implies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verdict {
     pub status: Status,
     pub output: String,
-    /// Takes effect at once, regardless of the thresholds: a script that hung or could not start, or an alias.
+    /// Whether the verdict ignores the thresholds, as for a script that hung or could not start, or for an alias.
     pub certain: bool,
 }
 

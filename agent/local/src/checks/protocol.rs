@@ -9,7 +9,7 @@ const PATTERN_MAX: usize = 16 << 10;
 /// Sizes of a compiled pattern and of a response, in bytes, up to which they are cheap to match.
 const SMALL_PATTERN_MAX: usize = 2 << 10;
 const SMALL_RESPONSE_MAX: usize = 4 << 10;
-/// See [`Pattern::cost_class`].
+/// The number of values that [`Pattern::cost_class`] can return.
 pub const COST_CLASSES: usize = 3;
 /// Maximum length of a pattern, in bytes. Parsing takes about a hundred times as much memory.
 const PATTERN_TEXT_MAX: usize = 64 << 10;
@@ -62,12 +62,12 @@ impl Pattern {
         Ok(Self { regex, is_small: false })
     }
 
-    /// From 0, for a match of at most milliseconds, to 2, for one that may take a second.
+    /// The cost of matching this response: from 0, for at most milliseconds, to 2, for up to a second.
     pub fn cost_class(&self, response: &[u8]) -> usize {
         usize::from(!self.is_small) + usize::from(response.len() > SMALL_RESPONSE_MAX)
     }
 
-    /// `$` also matches before a final line break.
+    /// Whether the pattern matches the response. `$` also matches before a final line break.
     pub fn matches(&self, response: &[u8]) -> bool {
         let text = String::from_utf8_lossy(&response[..response.len().min(RESPONSE_MAX)]);
         self.regex.is_match(&text)

@@ -1,7 +1,7 @@
-//! The checks that share a limit on concurrent runs, in the order in which they are due.
+//! The checks that share a limited number of slots for concurrent runs, in the order in which they are due.
 //!
-//! A run cannot be interrupted, so places must be free before they are needed. No [`Holder`] takes the last ones: its
-//! further checks wait for its own runs to end. Within a holder, new checks come first.
+//! A run cannot be interrupted, so some slots must stay free. No group of checks ([`Holder`]) may take the last ones:
+//! its further checks wait for its own runs to end. Within a group, new checks come first.
 
 use lictor_base::time::Instant;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,18 +10,18 @@ use std::sync::Arc;
 /// When a check is due, and its key.
 pub(super) type Entry = (Instant, Arc<str>);
 
-/// Who is charged for a run.
+/// A group of checks whose runs together may occupy only a share of the slots.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Holder {
-    /// By its folded name.
+    /// The checks of the service with this lower-case name.
     Service(Arc<str>),
-    /// All checks that are new or were slow of late, since one team may have many services.
+    /// All checks that are new or were recently slow. They share one limit, since one team may have many services.
     Slow,
 }
 
 impl Holder {
-    /// How many places it may hold for each that is free. A service without any place gets one the longest. A new check
-    /// gets one longer than the others, since its instance may replace those that hang.
+    /// How many slots the group may occupy for each free one. A service that has no slot gets the highest ratio. New
+    /// checks get a higher one than others, since their instance may replace those that hang.
     const fn ratio(&self, is_new: bool, is_first_of_service: bool) -> usize {
         match self {
             Self::Service(_) if is_new => 11,
@@ -36,7 +36,7 @@ impl Holder {
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     due: BTreeSet<Entry>,
-    /// Checks that are due, by the holder whose runs they wait for: the new ones, and the others.
+    /// Checks that are due but whose group has used up its share of slots, by group: the new checks, and the others.
     waiting: BTreeMap<Holder, [BTreeSet<Entry>; 2]>,
     held: BTreeMap<Holder, usize>,
     pub(super) running: usize,
@@ -47,29 +47,29 @@ impl Queue {
         self.due.insert(entry);
     }
 
-    /// `holders` are all that the check can have.
+    /// Removes a check from the queue. `holders` must include every group that it may be waiting in.
     pub(super) fn remove(&mut self, entry: &Entry, holders: &[Holder]) {
         self.due.remove(entry);
         for holder in holders {
             for waiting in self.waiting.get_mut(holder).into_iter().flatten() {
                 waiting.remove(entry);
             }
-            // It may have been about to use the holder's turn.
+            // The removed check may have been the group's next to run, so let another take its turn.
             self.resume(holder);
         }
     }
 
-    /// The first check that does not wait for a holder.
+    /// The earliest check that is not waiting for its group to free a slot.
     pub(super) fn first(&self) -> Option<&Entry> {
         self.due.first()
     }
 
-    /// The check that has waited longest for a holder.
+    /// The check that has waited longest for its group to free a slot.
     pub(super) fn first_waiting(&self) -> Option<&Entry> {
         self.waiting.values().flatten().filter_map(BTreeSet::first).min()
     }
 
-    /// Gives [`Self::first`] one of `limit` places, or has it wait for one of its holders. Returns whether it may run.
+    /// Gives [`Self::first`] one of `limit` slots; `false` if it must wait, as one of its groups is at its share.
     pub(super) fn start_first(&mut self, holders: &[Holder], is_new: bool, limit: usize) -> bool {
         let Some(entry) = self.due.pop_first() else { return false };
         let free = limit - self.running;
@@ -89,13 +89,13 @@ impl Queue {
 
     pub(super) fn finish(&mut self, holders: &[Holder]) {
         self.running -= 1;
-        // Any free place raises its share.
+        // Any freed slot raises the share of the slow checks.
         self.resume(&Holder::Slow);
         for holder in holders {
             match self.held.get_mut(holder) {
                 Some(held @ 2..) => {
                     *held -= 1;
-                    // Twice, so that it can grow into the places that others have left.
+                    // Resume two checks, so that the group can grow into the slots that others have freed.
                     self.resume(holder);
                     self.resume(holder);
                 }

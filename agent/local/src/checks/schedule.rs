@@ -17,19 +17,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Maximum number of runs that begin in a window: 25,000 checks every 10 s, and not all of them at once after a start.
+/// Maximum number of runs that begin in a window. It allows 25,000 checks every 10 s, and spreads them after a start.
 const STARTS_MAX: u32 = 256;
 const START_WINDOW: Duration = Duration::from_millis(100);
 /// When a check starts, so do those that are due within this time. Waking threads costs more than most checks.
 const BATCH_WINDOW: Duration = Duration::from_millis(25);
-/// Maximum number of running processes. Separate from that of sockets, so that hung probes of one sort do not block the
-/// other.
+/// Maximum number of running script checks. Socket checks have their own limit, so that hung probes of one kind do not
+/// block the other.
 const SCRIPTS_MAX: usize = 128;
 const SOCKETS_MAX: usize = 512;
 /// A run that takes longer makes its check [slow](Holder::Slow), for a multiple of its duration.
 const QUICK_RUN_MAX: Duration = Duration::from_secs(1);
 const SLOW_FACTOR: u32 = 10;
-/// A check that waits this long for a place is reported.
+/// A check that waits this long for a free slot is reported.
 const DELAY_MAX: Duration = Duration::from_secs(10);
 /// Delay after a run for which the agent lacked a resource, unless the check's interval is shorter.
 const RESOURCE_RETRY_DELAY: Duration = Duration::from_secs(5);
@@ -48,11 +48,11 @@ pub struct Start {
     pub probe: Probe,
 }
 
-/// A result that takes effect.
+/// A check's result that has passed the thresholds, and so takes effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CheckResult {
     pub key: Arc<str>,
-    /// `None` when the status stays, because the run says nothing about it.
+    /// The new status; `None` if the status stays, because the run says nothing about it.
     pub status: Option<Status>,
     pub output: String,
 }
@@ -61,12 +61,12 @@ pub struct CheckResult {
 #[derive(Debug, Default)]
 pub struct Checks {
     scheduled: BTreeMap<Arc<str>, ScheduledCheck>,
-    /// Indexed by [`pool_of`].
+    /// The queues of socket checks and of script checks, indexed by [`pool_of`].
     pools: [Queue; 2],
     /// Runs under way, including those whose check was removed or replaced: their end is still awaited.
     running: BTreeMap<Run, ActiveRun>,
     ttl_deadlines: BTreeSet<(Instant, Arc<str>)>,
-    /// The checks that have seen a certificate near its end, with the days that are left.
+    /// The checks that have seen a certificate that expires soon, with the days that are left.
     expiring_certificates: BTreeMap<Arc<str>, u64>,
     last_run: u64,
     /// When the present [`START_WINDOW`] began, and how many runs have started in it.
@@ -77,13 +77,13 @@ pub struct Checks {
 #[derive(Debug)]
 struct ScheduledCheck {
     spec: Arc<CheckSpec>,
-    /// The service that its runs are charged to; empty for a check of the node.
+    /// The service whose share of slots the check's runs use; empty for a check of the node.
     service: Arc<str>,
     thresholds: Thresholds,
     phase: Phase,
-    /// `None` until its first run has ended.
+    /// Until when the check counts as slow; `None` until its first run has ended.
     slow_until: Option<Instant>,
-    /// Whether it was loaded at the agent's start. It does not count as new then, or all checks would.
+    /// Whether the check was loaded at the agent's start. Such checks do not get the priority of new ones.
     is_restored: bool,
 }
 
@@ -138,7 +138,7 @@ impl Checks {
                 self.ttl_deadlines.insert((deadline, Arc::clone(key)));
                 Phase::AwaitingUpdate(deadline)
             }
-            // It has no timer: its status follows that of others on this agent.
+            // An alias of a local service has no timer: its status follows the checks of that service.
             Kind::Alias { node, .. } if node.is_empty() => Phase::Idle,
             _ if self.running.values().any(|running| running.key == *key) => Phase::Blocked,
             kind => {
@@ -155,7 +155,7 @@ impl Checks {
         stop
     }
 
-    /// Lets the checks that begin from now on run before the present ones.
+    /// Marks all current checks as loaded at the start, so that checks added later get priority as new ones.
     pub(crate) fn mark_restored(&mut self) {
         self.scheduled.values_mut().for_each(|check| check.is_restored = true);
     }
@@ -167,7 +167,7 @@ impl Checks {
         }
     }
 
-    /// As `start_from`, and a critical check also needs all its successes before it passes.
+    /// As `start_from`, but a critical check also needs `success_before_passing` successes before it passes.
     pub fn continue_from(&mut self, key: &str, status: Status) {
         if let Some(check) = self.scheduled.get_mut(key) {
             check.thresholds.continue_from(status);
@@ -178,7 +178,7 @@ impl Checks {
         self.certificate_condition().into_iter().chain(self.delay_condition())
     }
 
-    /// Names the service with the longest wait, as the check changes all the time.
+    /// The condition for checks that wait too long for a slot. It names the service, since the check keeps changing.
     fn delay_condition(&self) -> Option<Condition> {
         let firsts = self.pools.iter().flat_map(|pool| pool.first_waiting().into_iter().chain(pool.first()));
         let (_, key) = firsts.min().filter(|(due, _)| self.window_start.since(*due) > DELAY_MAX)?;
@@ -227,7 +227,7 @@ impl Checks {
         }
     }
 
-    /// Takes the heartbeat of a TTL check: its TTL starts again.
+    /// Handles the update of a TTL check: its TTL starts again.
     pub(crate) fn beat(&mut self, now: Instant, key: &str) {
         let Some((key, check)) = self.scheduled.get_key_value(key) else { return };
         let Kind::Ttl(ttl) = &check.spec.kind else { return };

@@ -1,4 +1,4 @@
-//! What an HTTP or gRPC check requests, for a proxy that passes the request on.
+//! The target of an HTTP or gRPC check, for a proxy that exposes the check's path.
 
 use super::http::HttpCheck;
 use super::kind::{Kind, grpc_target};
@@ -9,14 +9,14 @@ use lictor_catalog::mesh::{ExposePath, or};
 const GRPC_PATH: &str = "/grpc.health.v1.Health/Check";
 
 pub(crate) struct Target {
-    /// Without its listener's port.
+    /// The path to expose, without its listener's port.
     pub(crate) path: ExposePath,
     kind: Kind,
     authority: Authority,
 }
 
 impl Target {
-    /// `None` for other kinds, and with TLS, which the listeners of exposed paths do not speak.
+    /// The target of an HTTP or gRPC check; `None` for other kinds, and with TLS, which exposed paths do not support.
     pub(crate) fn of(kind: &Kind) -> Option<Self> {
         let (authority, default_port, path, protocol) = match kind {
             Kind::Http(check) => {
@@ -35,7 +35,7 @@ impl Target {
         Some(Self { path, kind: kind.clone(), authority })
     }
 
-    /// Whether the check goes to a loopback address or to one of these. Any other is not about the proxy's service.
+    /// Whether the check connects to a loopback address or to one of these, and so tests the proxy's own service.
     pub(crate) fn is_at(&self, addresses: [&str; 3]) -> bool {
         is_host_at(self.authority.host(), addresses)
     }
@@ -66,7 +66,7 @@ pub(crate) fn is_host_at(host: &str, addresses: [&str; 3]) -> bool {
     is_loopback || addresses.into_iter().chain(["", "localhost"]).any(|address| address.eq_ignore_ascii_case(host))
 }
 
-/// With brackets around an IPv6 address.
+/// Formats `host:port`, with brackets around an IPv6 address.
 pub fn host_and_port(host: &str, port: u16) -> String {
     if host.contains(':') && !host.starts_with('[') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }

@@ -3,7 +3,7 @@
 use super::probe::Verdict;
 use lictor_catalog::Status;
 
-/// Counters of one check. They start full, so that the first result of a critical check takes effect.
+/// A check's counters of consecutive results. They start full, so that a critical check's first result takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Thresholds {
     success_before_passing: u32,
@@ -28,12 +28,12 @@ impl Thresholds {
         }
     }
 
-    /// A check that is not critical needs all its failures, also before its first result.
+    /// Sets the counters for an initial status: unless it is critical, the check needs the full number of failures.
     pub(super) fn start_from(&mut self, status: Status) {
         self.failures = if status == Status::Critical { self.failures_before_critical } else { 0 };
     }
 
-    /// As [`Self::start_from`], and a critical check also needs all its successes.
+    /// As [`Self::start_from`], but a critical check also needs the full number of successes to pass.
     pub(super) fn continue_from(&mut self, status: Status) {
         self.start_from(status);
         self.successes = if status == Status::Critical { 0 } else { self.success_before_passing };

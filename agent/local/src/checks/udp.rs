@@ -9,7 +9,7 @@ use std::time::Duration;
 /// The target of a UDP check, which passes if it does not respond, and fails if it refuses the datagram.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UdpCheck {
-    /// `host:port`
+    /// The address as `host:port`.
     pub address: String,
 }
 

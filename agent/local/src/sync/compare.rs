@@ -1,4 +1,4 @@
-//! Compares one unit of local state with the catalog, and delays changes that affect only the output of a check.
+//! Compares the node or one service with the catalog, and delays changes that affect only the output of a check.
 
 use super::diff::ServiceDiff;
 use super::node::node_registration;
@@ -56,7 +56,7 @@ impl AntiEntropy {
         rng: &mut Rng,
     ) -> Option<(Command, Credential)> {
         let unit = &Unit::Service(Arc::clone(key));
-        // An agent that cannot see its node does not know what the catalog lacks.
+        // Only an agent that can read its node can tell which services the catalog lacks.
         if remote.node.is_some() {
             if !std::mem::replace(&mut self.has_seen_node, true) {
                 local.state_repeated_tags(|key| remote.services.contains_key(key));
@@ -93,7 +93,7 @@ impl AntiEntropy {
 
         let withdraws_from = diff.withdraws_from();
         if credential == Credential::HealthReport {
-            // Once the report is applied, no difference is left to show the denial.
+            // Record the denial now: once the health report is applied, no difference is left that would reveal it.
             local.set_denied(key, true);
         }
         withdraws_from
@@ -120,7 +120,7 @@ impl AntiEntropy {
             return false;
         }
 
-        // Servers that have not asked for contacts recognize a closed port by the output, and must learn of it at once.
+        // Push a closed port at once: servers that have not asked for port states see it only in the output.
         let is_closed = |row: &Check| Contact::from_output(&row.kind, &row.output) == Contact::Closed;
         if is_closed(local_row) && !is_closed(remote_row) {
             return true;
@@ -145,7 +145,7 @@ impl AntiEntropy {
     }
 }
 
-/// Whether the next write of a service would include tags that the catalog owns. It then waits for a read of the present ones.
+/// Whether a service's next write would include tags that the catalog owns. Such a write waits for a fresh read.
 pub(super) fn would_write_tags(key: &Key, local: &Local, remote: &RemoteState) -> bool {
     let entry = local.services.get(key).filter(|entry| entry.follows_catalog());
     let rows = entry.zip(remote.services.get(key));

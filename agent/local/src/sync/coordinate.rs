@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// Maximum number of coordinates that all members together send per second (Consul's `SyncCoordinateRateTarget`).
 const COORDINATES_PER_SECOND: u64 = 64;
-/// The time between the wall-clock times at which they are sent (Consul's `CoordinateUpdatePeriod`).
+/// Coordinates are sent at multiples of this period on the wall clock (Consul's `CoordinateUpdatePeriod`).
 const COORDINATE_PERIOD: Duration = Duration::from_secs(5);
 
 impl AntiEntropy {

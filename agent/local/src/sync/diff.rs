@@ -18,7 +18,7 @@ type Write = (Command, Credential);
 
 /// One service in local state and in the catalog.
 pub(super) struct ServiceDiff<'a> {
-    /// The empty key stands for the node's own checks.
+    /// The service's key; empty for the node's own checks.
     pub(super) key: &'a Key,
     pub(super) local: &'a Local,
     pub(super) remote: &'a RemoteState,
@@ -29,7 +29,7 @@ pub(super) struct ServiceDiff<'a> {
 }
 
 impl ServiceDiff<'_> {
-    /// `None` if nothing differs, or if no token is left to try.
+    /// The next write and its token; `None` if nothing differs, or if no token is left to try.
     pub(super) fn next_write(&self) -> Option<Write> {
         if self.key.is_empty() {
             let write = self.update_checks().or_else(|| self.remove_moved_check());
@@ -57,7 +57,7 @@ impl ServiceDiff<'_> {
         write.or_else(|| self.remove_moved_check()).or_else(|| self.update_denied_service(&entry.row))
     }
 
-    /// The write that would be next if no token had been denied; `None` if none has.
+    /// The write that would be next if no token had been denied; `None` if no token was denied.
     pub(super) fn denied_write(&self) -> Option<Command> {
         if self.denied.is_empty() {
             return None;
@@ -65,7 +65,7 @@ impl ServiceDiff<'_> {
         Self { denied: &[], ..*self }.next_write().map(|(command, _)| command)
     }
 
-    /// The folded name of the service whose callers may lose this instance by the next write.
+    /// If the next write takes the instance out of discovery under a name or tag, the lower-case name of its service.
     pub(super) fn withdraws_from(&self) -> Option<Key> {
         let listed = self.remote.services.get(self.key)?;
         let has_names = |row: &Service| row.name == listed.name && listed.tags.iter().all(|tag| row.tags.contains(tag));
@@ -97,10 +97,10 @@ impl ServiceDiff<'_> {
         Some((self.register(None, checks), credential))
     }
 
-    /// Uses the agent's token, as Consul does: a service's token is often deleted with the service.
+    /// Removes the service with the agent's token, as Consul does: a service's token is often deleted with the service.
     fn remove_service(&self) -> Option<Write> {
         let service = self.remote.services.get(self.key)?;
-        // The leader's instance. Any service's token could register another one with its ID.
+        // Keep the servers' own service, which the leader manages. Compare the name too: any service could take its ID.
         if **self.key == *SERVERS_SERVICE && *service.name == *SERVERS_SERVICE {
             return None;
         }
@@ -128,7 +128,7 @@ impl ServiceDiff<'_> {
         self.report_health().or_else(|| self.remove_extra_check())
     }
 
-    /// Shows the failure of a check that the catalog lacks as maintenance, which the agent's token may add and remove.
+    /// Reports a failing check that the catalog lacks as maintenance, which the agent's token may add and remove.
     fn report_unlisted_failure(&self, failure: &Check) -> Option<Write> {
         let check = Check::unlisted_failure(failure);
         let key = check.id.folded();
@@ -148,7 +148,7 @@ impl ServiceDiff<'_> {
         (!checks.is_empty()).then(|| (self.register(None, checks), credential))
     }
 
-    /// `None` if the agent's token cannot write this check, or the catalog has its result.
+    /// The catalog's check with the local result; `None` if nothing differs or the agent's token cannot write it.
     fn report_of(&self, check: &Check) -> Option<Check> {
         let key = check.id.folded();
         let Some(listed) = self.listed_check(&key) else { return self.is_maintenance(check).then(|| check.clone()) };
@@ -168,17 +168,17 @@ impl ServiceDiff<'_> {
         self.local.is_maintenance(&check.id.folded())
     }
 
-    /// Removes a check that only the catalog has. One that moved to another service is left to that service. One
-    /// that waits for the disk stays: the servers write the check of a drain before the agent does.
+    /// Removes a check that only the catalog has, unless it has moved to another service or still waits for the disk.
+    /// The latter happens in a drain, whose check the servers write before the agent does.
     fn remove_extra_check(&self) -> Option<Write> {
         let is_extra = |key: &Key| !self.local.checks.contains_key(key) && !self.local.check_expected(key);
         let checks = self.remote.checks_of(self.key).filter(|(key, _)| is_extra(key));
-        // An instance keeps a check while its replacement is denied, unless that would keep it out of DNS for good.
+        // Keep an old check until the catalog has its replacements, unless it is critical and hides the instance.
         let is_complete =
             || self.key.is_empty() || self.local.checks_of(self.key).all(|key| self.listed_check(key).is_some());
         checks.filter(|(_, check)| check.status == Status::Critical || is_complete()).find_map(|(key, check)| {
             let mut candidates = [self.local.credential_of(self.key), Credential::Agent];
-            // Only the agent's token may remove a check that does not exist yet.
+            // Try the agent's token first if the check may not exist: only that token may remove a missing check.
             if self.remote.unconfirmed_checks.contains_key(key) {
                 candidates.reverse();
             }
@@ -186,7 +186,7 @@ impl ServiceDiff<'_> {
         })
     }
 
-    /// Removes a check from its former service, for which the token of its new one may have no permission.
+    /// Removes a moved check from its former service, for which the new service's token may have no permission.
     fn remove_moved_check(&self) -> Option<Write> {
         let has_moved = |check: &&Check| self.remote.owner_of(&check.id.folded()).is_some_and(|key| key != self.key);
         let mut checks = self.changed_checks.iter().map(|check| &*check.row).filter(has_moved);
@@ -194,7 +194,7 @@ impl ServiceDiff<'_> {
     }
 
     fn remove_check(&self, check: &Check, candidates: impl IntoIterator<Item = Credential>) -> Option<Write> {
-        // The sender of a request waits for its answer. One that is still there at the next read has lost its sender.
+        // Keep a removal request while its sender awaits the response, that is, until the next read.
         let is_awaited = check.is_removal_request() && (check.output.is_empty() || check.modify_index == Index(0));
         if check.is_serf_health() || check.is_verdict() || is_awaited {
             return None;

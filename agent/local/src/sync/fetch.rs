@@ -63,7 +63,7 @@ impl AntiEntropy {
                     FetchResult::Unchanged => self.remote.take().unwrap_or_default(),
                 };
 
-                // After an own write that has failed, the same row is no news.
+                // Only a changed row suggests a duplicate agent: the same row may mean that our write failed.
                 let is_new = self.remote.as_ref().is_some_and(|former| former.node != remote.node);
                 let listed = if is_new { remote.node.as_deref() } else { None };
                 self.overwrite = Overwrite::after_read(self.overwrite.take(), local.node(), listed, now);

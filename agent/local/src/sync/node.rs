@@ -11,7 +11,7 @@ pub(super) fn node_registration(node: &Node, remote: &RemoteState) -> Option<Com
     if remote.node.as_ref().is_some_and(|remote_row| same_node(node, remote_row)) {
         return None;
     }
-    // The check reserves the name, and sessions need it. From then on, only the leader changes it.
+    // `serfHealth` reserves the node's name, and sessions need it. Once it exists, only the leader changes it.
     let needs_check = node.is_without_gossip() && !remote.has_node(node);
     let checks = Vec::from_iter(needs_check.then(|| Check::serf_health(&node.name, Status::Passing)));
     Some(Command::Register(Box::new(Register { node: node.clone(), skip_node_update: false, service: None, checks })))
@@ -31,14 +31,14 @@ impl AntiEntropy {
         !self.denied.contains_key(&Unit::Node) && (is_listed || !self.is_remote_current())
     }
 
-    /// The index keeps it from removing the node of another agent that has taken the name meanwhile.
+    /// The command that removes this node. It is conditional on the index, in case another agent has taken the name.
     pub(super) fn node_removal(&self, node: &Node, remote: &RemoteState) -> Option<Command> {
         let listed = remote.own_node(node)?;
         let removal = TxnOp::Remove(Deregister::Node(node.name.clone()), Some(listed.modify_index));
         self.is_remote_current().then(|| Command::Txn(Txn { fence: None, ops: vec![removal] }))
     }
 
-    /// A push that is under way could create the node again.
+    /// Whether the copy of the catalog is current, with no push under way that could recreate the node.
     fn is_remote_current(&self) -> bool {
         !self.needs_read && self.pushes.is_empty()
     }

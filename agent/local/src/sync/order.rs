@@ -1,4 +1,4 @@
-//! Which withdrawals must wait for an addition to their service.
+//! Orders writes so that a withdrawal (an instance leaves discovery) waits for earlier additions to its service.
 //!
 //! Each change has a position: the number of the last ticket when it was noticed. A withdrawal waits for the additions up to
 //! its own position, so a stream of later ones cannot delay it for ever. Additions wait for nothing.
@@ -32,7 +32,7 @@ impl WriteOrder {
         }
     }
 
-    /// The catalog has what was added to the instance before this position.
+    /// Notes that the catalog has the instance's additions from before this position.
     pub(super) fn confirm(&mut self, instance: &Key, position: u64) {
         if let Some(pending) = self.names.get(instance).and_then(|name| self.additions.get_mut(name)?.get_mut(instance))
         {
@@ -40,7 +40,7 @@ impl WriteOrder {
         }
     }
 
-    /// The instance will not serve after all. What has waited for it now waits for the others, which may have replaced it.
+    /// Cancels an instance's addition. Withdrawals that waited for it now wait for the other additions to its service.
     pub(super) fn cancel_addition(&mut self, instance: &Key) {
         let Some((name, position)) = self.remove_addition(instance) else { return };
         for other in self.additions.get_mut(&name).into_iter().flat_map(Positions::values_mut) {
@@ -48,7 +48,7 @@ impl WriteOrder {
         }
     }
 
-    /// Nothing more can be written for the instance.
+    /// Forgets an instance's addition and withdrawal, because nothing more can be written for it.
     pub(super) fn finish(&mut self, instance: &Key) {
         self.remove_addition(instance);
         self.withdrawals.remove(instance);

@@ -1,4 +1,4 @@
-//! Writes to the catalog: those that clients submit, and the results of all.
+//! Pushes to the catalog: queues the writes that clients submit, and handles the result of every push.
 
 use super::compare::would_write_tags;
 use super::{AntiEntropy, IN_FLIGHT_MAX, LastRefusal, Push, SyncEffect, SyncError, SyncTicket, Unit};
@@ -17,8 +17,8 @@ use std::time::Duration;
 const REFUSED_BACKOFF_MAX: Duration = Duration::from_secs(3);
 
 impl AntiEntropy {
-    /// Queues a client's write to a service (the empty key: the node's checks) for the next turn. As a push, it cannot
-    /// be overtaken by an earlier one, and nothing of the service is removed until its result is known.
+    /// Queues a client's write to a service (the empty key: the node's checks) behind the service's earlier pushes.
+    /// None of the service's rows is removed until the result is known.
     pub fn submit(&mut self, now: Instant, service: Key, command: Command, credential: Credential) -> SyncTicket {
         let ticket = self.next_ticket();
         let push = Push { unit: Unit::Service(service), command, credential, since: now, outdated: false };
@@ -47,7 +47,7 @@ impl AntiEntropy {
         }
     }
 
-    /// Whether this is a drain that the servers would decide without an earlier addition to its service.
+    /// Whether the command is a drain that must wait, because the catalog lacks an earlier addition to its service.
     fn would_overtake(&self, ticket: SyncTicket, command: &Command, local: &Local) -> bool {
         let Command::Drain { service_id, .. } = command else { return false };
         let instance = local.services.get(&service_id.folded());
@@ -70,7 +70,7 @@ impl AntiEntropy {
         }
 
         match result {
-            // A token without `node:write` gets this refusal for a removal that has nothing left to do.
+            // `Unknown` is a success: a token without `node:write` gets it for removing a row that is already gone.
             Ok(()) | Err(SyncError::Refused(Refusal::Unknown(_))) => {
                 if push.unit == Unit::Node {
                     // The coordinate can only be written once the node exists.
@@ -101,7 +101,7 @@ impl AntiEntropy {
         self.advance(now, local, rng, effects);
     }
 
-    /// A push was applied, so the catalog has its content.
+    /// Updates the copy of the catalog after a push was applied.
     fn record_push(&mut self, command: Command, local: &mut Local) {
         // Coordinates are no part of the fingerprint.
         if !matches!(command, Command::Coordinate(_)) {
@@ -132,7 +132,7 @@ impl AntiEntropy {
         }
         if let (Unit::Service(key), Some(remote)) = (&unit, &mut self.remote) {
             remote.apply_unconfirmed(command);
-            // The catalog's tags may change until the retry.
+            // Read before retrying a write that includes tags which the catalog owns: they may change meanwhile.
             self.needs_read |= would_write_tags(key, local, remote);
             // The instance may have been withdrawn during this write, or before a restart.
             self.note_withdrawal(key, local);
@@ -174,7 +174,7 @@ impl AntiEntropy {
                     self.order.finish(key);
                     self.note_refusal(unit, ConditionKind::RegistrationRefused, subject, &message);
                 } else if local.node().is_without_gossip() || holder.is_some_and(Node::is_without_gossip) {
-                    // The node is only refused for its name or id. Between two members, gossip reports that.
+                    // A node is refused only for its name or ID. If both agents gossip, gossip reports that.
                     self.note_refusal(unit, ConditionKind::NameConflict, subject, &message);
                 }
                 self.push_refused(now, rng);
@@ -183,7 +183,7 @@ impl AntiEntropy {
             SyncError::Denied(_) => {
                 let message = format!("{subject}: {error}; the token is set by {}", credential.source());
 
-                // The sender of a removal request waits for this refusal. The agent's token can only withdraw the request.
+                // If the response to a removal request is denied, the agent's token can only withdraw the request.
                 if let Command::Register(register) = &command
                     && let Some(request) = register.checks.iter().find(|check| check.is_removal_request())
                 {

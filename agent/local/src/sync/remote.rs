@@ -152,7 +152,7 @@ impl RemoteState {
         for ((service, key), row) in
             former.checks.iter().filter(|((_, key), _)| former.unconfirmed_checks.contains_key(key))
         {
-            // The catalog refuses a check without its service, and only a read ends a removal request.
+            // Skip removal requests, which only a read ends, and checks without their service, which would be refused.
             if row.is_removal_request() || !(service.is_empty() || self.services.contains_key(service)) {
                 continue;
             }
@@ -180,7 +180,7 @@ impl RemoteState {
     }
 }
 
-/// Whether the catalog's row of the node equals ours. A node without an id here keeps the one in the catalog.
+/// Whether the catalog's row of the node equals the local one. A local node without an ID matches any ID.
 pub(super) fn same_node(local_row: &Node, remote_row: &Node) -> bool {
     let Node { id, name, address, tagged_addresses, meta, create_index: _, modify_index: _ } = local_row;
     (id.is_none() || *id == remote_row.id)

@@ -14,7 +14,7 @@ const LOG_AFTER: Duration = Duration::from_secs(1);
 /// Interval between two log lines about the same failure.
 const LOG_INTERVAL: Duration = Duration::from_secs(300);
 
-/// The retries of a full sync. All failures of one attempt count as one.
+/// The backoff of full syncs. All failures of one attempt count as one.
 #[derive(Debug, Default)]
 pub(super) struct Retries {
     /// `None` until the first failure.
@@ -83,7 +83,7 @@ impl FailedPushes {
         self.units.pop_front()
     }
 
-    /// A push has succeeded, so all are due.
+    /// Takes all failed pushes, to repeat them at once after another push has succeeded.
     pub(super) fn take_all(&mut self) -> VecDeque<Unit> {
         std::mem::take(self).units
     }
@@ -97,7 +97,7 @@ impl FailedPushes {
 pub(super) struct FailureLog {
     /// When each message is next logged, for the failures since the last read of the catalog.
     current: BTreeMap<String, Instant>,
-    /// The same for the read before it. Older failures have ended.
+    /// As `current`, for the failures before the last read. Older failures have ended.
     previous: BTreeMap<String, Instant>,
 }
 
@@ -113,12 +113,12 @@ impl FailureLog {
         Some(message)
     }
 
-    /// The catalog was read again, so every failed write is about to be retried.
+    /// Starts a new round of failures after a read of the catalog, since every failed write is about to be retried.
     pub(super) fn rotate(&mut self) {
         self.previous = std::mem::take(&mut self.current);
     }
 
-    /// All retries have been answered: failures that did not recur have ended.
+    /// Forgets the failures that did not recur, once all retries have completed.
     pub(super) fn prune(&mut self) {
         self.previous.clear();
     }

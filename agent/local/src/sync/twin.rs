@@ -6,21 +6,21 @@ use lictor_catalog::Node;
 use lictor_catalog::model::{Condition, ConditionKind, HOST_NAME_META, VERSION_META};
 use std::time::Duration;
 
-/// How long an overwrite counts. It is longer than the interval of full syncs in a small cluster.
+/// How long an overwrite of the node is remembered. This is longer than the interval of full syncs in a small cluster.
 const MEMORY: Duration = Duration::from_secs(150);
 
 /// The last time that the catalog had this agent's ID at another address.
 #[derive(Debug)]
 pub(super) struct Overwrite {
     at: Instant,
-    /// In order, so that both agents report the same text.
+    /// The addresses of both agents, sorted so that both report the same text.
     addresses: [String; 2],
-    /// A single one may come from a restore, or from this agent's previous address.
+    /// Whether the node was overwritten more than once. Once may be due to a restore or an address change.
     is_repeated: bool,
 }
 
 impl Overwrite {
-    /// Compares the node that was read with this agent's.
+    /// Updates the last overwrite after a read: records one if `listed` has this agent's ID at another address.
     pub(super) fn after_read(last: Option<Self>, own: &Node, listed: Option<&Node>, now: Instant) -> Option<Self> {
         let last = last.filter(|last| now.since(last.at) < MEMORY);
         let is_twin = |listed: &&Node| {
@@ -41,7 +41,7 @@ impl Overwrite {
     }
 }
 
-/// A group's machines may have the same address behind different NATs.
+/// A node's address with its host name, because machines behind different NATs may have the same address.
 fn location(node: &Node) -> String {
     match node.meta.get(HOST_NAME_META) {
         Some(host) => format!("{} ({host})", node.address),

@@ -1,4 +1,4 @@
-//! TCP checks whose address is the URL of a database. Each protocol is a function of all bytes received so far.
+//! TCP checks whose address is a database URL. Each protocol is a pure function of all bytes received so far.
 
 mod mysql;
 mod postgres;
@@ -19,7 +19,7 @@ enum Protocol {
     Mysql,
 }
 
-/// The part that a server has in replication.
+/// A database server's role in replication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     Primary,
@@ -65,14 +65,14 @@ pub struct Database {
     protocol: Protocol,
     address: String,
     needs_tls: bool,
-    /// Percent-encoded, as are the password and the name.
+    /// The user name. It is percent-encoded, as are the password and the database name.
     user: String,
     password: Option<Secret>,
     name: String,
     role: Option<Role>,
 }
 
-/// How far a login to MySQL has come.
+/// The progress of a MySQL login.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Login {
     #[default]
@@ -80,28 +80,28 @@ pub enum Login {
     /// Neither accepted nor denied.
     Unanswered,
     Accepted,
-    /// The server counts that against the account.
+    /// The login was denied, which the server counts against the account.
     Denied,
 }
 
-/// The state of a dialogue after some response.
+/// The state of the exchange with a database, given the response bytes received so far.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Exchange {
-    /// All that the client must have sent by now, including its goodbye. More of the response only extends it.
+    /// All bytes that the client must have sent by now, including its goodbye. A longer response only extends them.
     pub requests: Vec<u8>,
     /// Passing, or critical with a reason. `None` if more of the response is needed.
     pub result: Option<Result<(), DatabaseError>>,
-    /// Whether it passes if the server closes the connection now, as proxies do after a command that they do not know.
+    /// Whether the check passes if the server closes the connection now, as proxies do after an unknown command.
     pub passes_if_closed: bool,
     pub login: Login,
-    /// What the server has denied to the check, which may pass nevertheless.
+    /// The server's message if it has denied the check's login or command. The check may still pass.
     denial: Option<String>,
     /// Whether the server is part of a Redis Cluster, which has a primary for each shard.
     is_shard: bool,
 }
 
 impl Database {
-    /// `None` without a known scheme.
+    /// Parses a database URL; `None` if it has no known database scheme.
     pub fn parse(url: &str) -> Result<Option<Self>, InvalidProtocol> {
         let scheme = url.split_once("://").map(|(scheme, _)| scheme.to_ascii_lowercase());
         let (protocol, default_user, default_port) = match scheme.as_deref() {
@@ -149,7 +149,7 @@ impl Database {
         self.role.is_some()
     }
 
-    /// `host:port`
+    /// The server's address as `host:port`.
     pub fn address(&self) -> &str {
         &self.address
     }
@@ -173,7 +173,7 @@ impl Database {
         }
     }
 
-    /// Whether a name before the `@` may be a password, as it is for `redis-cli`.
+    /// Whether the name before the `@` may be a password, as it is for `redis-cli`.
     pub(super) fn has_secret_user(&self) -> bool {
         self.protocol == Protocol::Redis
     }
@@ -213,7 +213,7 @@ impl Database {
         exchange.denial.clone().map_or(Outcome::Connected, Outcome::Denied)
     }
 
-    /// The result for a server that serves. The error says why its role is not known.
+    /// Compares a working server's role with the required one. `found` is `Err` with the reason if the role is unknown.
     fn judge_role(&self, found: Result<Role, &str>) -> Result<(), DatabaseError> {
         match (self.role, found) {
             (Some(wanted), Ok(found)) if wanted != found => Err(DatabaseError::OtherRole { found, wanted }),

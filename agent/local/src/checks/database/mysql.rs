@@ -1,5 +1,5 @@
 //! The handshake of MySQL and MariaDB. They block a host that abandons `max_connect_errors` handshakes, so the check
-//! completes each, without a password. A denied login does not count there, but it counts against its account.
+//! completes each, without a password. A denied login does not count towards that limit, but against the account.
 
 use super::{Database, DatabaseError, Exchange, Login, decode};
 use crate::checks::protocol::{RESPONSE_MAX, quote};
@@ -12,7 +12,7 @@ const QUIT: u8 = 1;
 /// accepts logins, `SHOW` and `SELECT 1`.
 const QUERY: &[u8] = b"\x03DO 1";
 const ED25519_SIGNATURE: [u8; 64] = [0; 64];
-/// The errors that reject only this client. Any other may concern all clients.
+/// The error codes that reject only this client. Any other error may affect all clients.
 const DENIALS: [u16; 19] = [
     1044, // ER_DBACCESS_DENIED_ERROR
     1045, // ER_ACCESS_DENIED_ERROR
@@ -34,7 +34,7 @@ const DENIALS: [u16; 19] = [
     4150, // MariaDB's ER_USER_IS_BLOCKED
     4151, // MariaDB's ER_ACCOUNT_HAS_BEEN_LOCKED
 ];
-/// The check's own user, which no application needs.
+/// The dedicated user that the check logs in as, so that denied logins lock no application's account.
 pub(super) const OWN_USER: &str = "lictor";
 
 pub(super) fn judge(
@@ -65,7 +65,7 @@ pub(super) fn judge(
                 exchange.requests.extend(packet(0, QUERY));
                 exchange.passes_if_closed = true;
             }
-            // The server asks for the password by another method. For this one, another length breaks the handshake.
+            // The server switches to ed25519 authentication, where a reply of another length breaks the handshake.
             [0xfe, method @ ..] if is_greeted && method.starts_with(b"client_ed25519\0") => {
                 exchange.requests.extend(packet(next, &ED25519_SIGNATURE));
             }

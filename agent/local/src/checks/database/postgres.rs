@@ -3,7 +3,7 @@
 use super::{Database, DatabaseError, Exchange, Role, decode};
 use crate::checks::protocol::{RESPONSE_MAX, quote};
 
-/// PgBouncer greets a client by itself, so only a query shows the state of its database.
+/// An empty query. PgBouncer accepts a login by itself, so only a query shows the state of its database.
 const EMPTY_QUERY: &[u8] = b";\0";
 const ROLE_QUERY: &[u8] = b"SELECT pg_is_in_recovery()\0";
 /// PgBouncer has one SQLSTATE for all errors. These parts of its messages mean that it rejects only this client.
@@ -38,8 +38,8 @@ pub(super) fn judge(
         (body, response) = rest.split_at_checked(length)?;
 
         match (kind, body) {
-            // `AuthenticationOk`, informational messages, and the frame of a result. A server that trusts the client
-            // may still refuse its session.
+            // Skip `AuthenticationOk`, informational messages, and those around a result's rows. Even after
+            // `AuthenticationOk`, the server may refuse the session.
             (b'R', [0, 0, 0, 0]) | (b'S' | b'K' | b'N' | b'v' | b'T' | b'C' | b'I', _) => {}
             (b'R', _) => break database.judge_role(Err("it asks for a password; name a user that it trusts")),
             (b'D', [.., value]) => role = Ok(if *value == b't' { Role::Replica } else { Role::Primary }),

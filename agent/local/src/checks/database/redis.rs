@@ -1,4 +1,4 @@
-//! Redis's protocol RESP 2. Each command waits for the last reply, so that none is sent that must fail.
+//! Redis's protocol RESP 2. Each command waits for the previous reply, so that none is sent that is bound to fail.
 
 use super::{Database, DatabaseError, Exchange, Role, decode};
 use crate::checks::protocol::{RESPONSE_MAX, quote};
@@ -16,13 +16,13 @@ enum Reply<'a> {
 }
 
 impl Reply<'_> {
-    /// Whether it is the text of `INFO`, and has this line.
+    /// Whether the reply is the text of `INFO`, and has this line.
     fn has(&self, field: &str) -> bool {
         let is_field = |line: &[u8]| line.trim_ascii() == field.as_bytes();
         matches!(self, Self::Text(text) if text.split(|byte| *byte == b'\n').any(is_field))
     }
 
-    /// The failure, if it is an error that may concern other clients too.
+    /// The check's failure, if the reply is an error that may affect other clients too.
     fn failure(&self, command: &'static str) -> Option<DatabaseError> {
         let Self::Error(error) = self else { return None };
         let text = String::from_utf8_lossy(error).to_ascii_lowercase();
@@ -53,7 +53,7 @@ pub(super) fn judge(
         let password = decode(password.reveal());
         let reply = if user.is_empty() { call(&[b"AUTH", &password]) } else { call(&[b"AUTH", &user, &password]) };
         if let Reply::Error(error) = reply? {
-            // The rest of another error may repeat the command.
+            // Except for "too many clients", show only the error code: the rest may echo the command with its password.
             let code = error.split(|byte| *byte == b' ').next().unwrap_or_default();
             let shown = if error.starts_with(FULL) { error } else { code };
             return Some(Err(DatabaseError::LoginRefused(quote(shown))));
@@ -65,7 +65,7 @@ pub(super) fn judge(
         Reply::Error(error) if error.starts_with(b"NOAUTH") => {
             return Some(database.judge_role(Err("it asks for a password")));
         }
-        // Only a replica says that.
+        // Only a replica replies with `MASTERDOWN`.
         Reply::Error(error) if error.starts_with(b"MASTERDOWN") && database.role == Some(Role::Primary) => {
             return Some(database.judge_role(Ok(Role::Replica)));
         }
@@ -81,7 +81,7 @@ pub(super) fn judge(
     if database.role == Some(Role::Primary) && replication.has("role:slave") {
         return Some(database.judge_role(Ok(Role::Replica)));
     }
-    // A replica that has had a link still serves its copy, unless it has refused the `PING`.
+    // A replica that lost its primary still serves its copy, so fail only if it never connected or a role is required.
     let needs_link = database.role.is_some() || replication.has("master_link_down_since_seconds:-1");
     if needs_link && replication.has("master_link_status:down") {
         return Some(Err(DatabaseError::NoLink));
@@ -90,7 +90,7 @@ pub(super) fn judge(
     let Some((_, role)) = roles.into_iter().find(|(field, _)| replication.has(field)) else {
         return Some(database.judge_role(Err("`INFO replication` does not show it")));
     };
-    // The field exists only with `min-replicas-to-write`, whose value `INFO` does not show.
+    // A primary with too few replicas refuses writes. `INFO` has this field only if `min-replicas-to-write` is set.
     if role == Role::Primary && database.role == Some(role) && replication.has("min_slaves_good_slaves:0") {
         return Some(Err(DatabaseError::NoReplica));
     }
@@ -112,7 +112,7 @@ pub(super) fn judge(
     Some(database.judge_role(Ok(role)))
 }
 
-/// `None` if the reply is incomplete.
+/// Reads one reply from the response; `None` if it is incomplete.
 fn read_reply<'a>(response: &mut &'a [u8]) -> Option<Reply<'a>> {
     let line;
     (line, *response) = response.split_at(response.iter().position(|byte| *byte == b'\n')? + 1);
