@@ -36,7 +36,7 @@ pub struct Interface {
     /// The address itself, with the length of its network.
     pub network: IpNet,
     pub flags: Vec<Flag>,
-    /// Whether the default route leads through it.
+    /// Whether the default route uses this interface.
     pub default: bool,
 }
 
@@ -140,7 +140,7 @@ impl Host {
         found
     }
 
-    /// The addresses that may be advertised without a setting.
+    /// The addresses of the wildcard's family that may be advertised if `advertise_addr` is not set.
     pub(crate) fn advertisable(&self, wildcard: IpAddr) -> Vec<IpAddr> {
         if wildcard.is_ipv4() { self.private_v4() } else { self.global_v6() }
     }

@@ -14,7 +14,7 @@ use std::time::Duration;
 pub enum AuditConfig {
     #[default]
     Disabled,
-    /// Changes and denials, in the data directory.
+    /// Only changes and denied requests are logged, in the data directory.
     Changes,
     /// Every request, in each of these files.
     Requests(Vec<AuditFile>),
@@ -47,7 +47,7 @@ pub(super) fn read(settings: &Settings<'_>) -> Result<AuditConfig, ConfigError> 
     Ok(if files.is_empty() { AuditConfig::Changes } else { AuditConfig::Requests(files) })
 }
 
-/// What a block may have; `delivery_guarantee` has only one value in Consul.
+/// The keys of a `sink` block. `delivery_guarantee` has only one value in Consul.
 const KEYS: [&str; 7] =
     ["delivery_guarantee", "format", "path", "rotate_bytes", "rotate_duration", "rotate_max_files", "type"];
 

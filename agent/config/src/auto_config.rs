@@ -11,14 +11,14 @@ use std::path::PathBuf;
 pub struct AutoConfig {
     /// Which tokens a server accepts.
     pub authorization: Option<Authorization>,
-    /// How a client agent introduces itself.
+    /// How a client agent authenticates to the servers.
     pub introduction: Option<Introduction>,
 }
 
 /// The trusted issuers of tokens, and the conditions on their claims.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Authorization {
-    /// As the `Config` of an auth method of the type `jwt`.
+    /// The trusted issuer, in the format of the `Config` of a `jwt` auth method.
     pub trust: Value,
     /// Conditions on the claims, in which `${node}` is the name that the agent says it has.
     pub assertions: Vec<String>,
@@ -28,7 +28,7 @@ pub struct Authorization {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Introduction {
     pub token: Secret,
-    /// Read if there is no `token`.
+    /// The file with the token; read only if `token` is not set.
     pub token_file: Option<PathBuf>,
     /// Names or addresses of servers, with or without the server port.
     pub servers: Vec<String>,

@@ -20,13 +20,13 @@ impl ClusterListeners {
         bind: IpAddr,
         advertise: IpAddr,
     ) -> Result<Self, ConfigError> {
-        // Mistakes in these are reported where they are read.
+        // Ignore invalid advertise addresses here; they are reported where they are resolved.
         let advertised = |path: &str| settings.address(host, path).ok().flatten().filter(|ip| !ip.is_unspecified());
 
         let loopback = [IpAddr::from(Ipv4Addr::LOCALHOST), Ipv6Addr::LOCALHOST.into()];
         let loopback = loopback.into_iter().filter(|ip| is_listed(host, *ip) && (ip.is_ipv4() || bind.is_ipv6()));
         let listeners = |needed: &[IpAddr]| {
-            // Behind NAT, it is not known at which address the others arrive.
+            // Use the bind address if it is set, or behind NAT, where the local address that peers reach is unknown.
             if settings.text("bind_addr").is_some() || !needed.iter().all(|ip| is_own(host, *ip)) {
                 return vec![bind];
             }

@@ -106,8 +106,7 @@ fn insert(map: &mut Map<String, Value>, name: &str, value: Value) {
     }
 }
 
-/// Names of settings without effect in lictor, and their keys. For programs that read them, they are shown as written,
-/// or with Consul's default.
+/// Names in `DebugConfig`, and the keys whose value they show as written, or else with its default.
 pub(crate) const AS_WRITTEN: &[(&str, &str)] = &[
     ("ACLEnableKeyListPolicy", "acl.enable_key_list_policy"),
     ("ACLResolverSettings.ACLDefaultPolicy", "acl.default_policy"),

@@ -30,14 +30,14 @@ pub fn split(address: &str) -> Option<(&str, Option<u16>)> {
     (!host.contains(':') || is_ipv6(host)).then_some((host, port.map(str::parse).transpose().ok()?))
 }
 
-/// As [`split`] where a port is required, so that `::1:80` has one.
+/// As [`split`], but the port is required, so `::1:80` is the host `::1` with port 80.
 pub fn host_and_port(address: &str) -> Option<(&str, u16)> {
     let (host, port) = address.trim().rsplit_once(':')?;
     let (host, None) = split(host)? else { return None };
     Some((host, port.parse().ok()?))
 }
 
-/// With or without a zone.
+/// Whether `host` is an IPv6 address, with or without a zone.
 fn is_ipv6(host: &str) -> bool {
     let (ip, zone) = host.split_once('%').unwrap_or((host, ""));
     ip.parse::<std::net::Ipv6Addr>().is_ok() && !zone.contains(':')

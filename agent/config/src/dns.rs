@@ -18,12 +18,12 @@ pub(super) const DOMAIN: &str = "consul.";
 /// `dns_config`, `domain` and `alt_domain`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DnsConfig {
-    /// With a trailing dot, like `alt_domain`, which is empty when there is none.
+    /// The domain, with a trailing dot. `alt_domain` has one too, or is empty if unset.
     pub domain: String,
     pub alt_domain: String,
     pub allow_stale: bool,
     pub max_stale: Duration,
-    /// 0 for no limit.
+    /// Maximum number of address records in an answer; 0 for no limit.
     pub a_record_limit: usize,
     pub udp_answer_limit: usize,
     pub enable_truncate: bool,
@@ -31,7 +31,7 @@ pub struct DnsConfig {
     pub disable_compression: bool,
     pub enable_additional_node_meta_txt: bool,
     pub node_ttl: Duration,
-    /// By service name, by a prefix followed by `*`, or by `*` for all.
+    /// TTLs by service name, by a prefix followed by `*`, or by `*` for all.
     pub service_ttl: BTreeMap<String, Duration>,
     pub soa: Soa,
     /// Name servers for names outside the domain.
@@ -48,7 +48,7 @@ pub struct DnsConfig {
     pub unhealthy: BTreeMap<String, Unhealthy>,
     /// Maximum UDP responses per second for each client network; 0 for no limit.
     pub client_rate: u32,
-    /// Whether `_PORT._tcp` names are answered with the default port.
+    /// Whether SRV queries for `_PORT._tcp` names are answered with the service's default port.
     pub srv_default_port: bool,
 }
 

@@ -21,7 +21,7 @@ pub enum EntryError {
 pub struct MeshBootstrap {
     /// The valid entries of `config_entries.bootstrap`.
     pub entries: Vec<ConfigEntry>,
-    /// What is wrong with the others. Earlier releases started with them, so they stop only `lictor validate`.
+    /// The errors of invalid entries. Only `lictor validate` fails on them, as earlier releases accepted them.
     pub problems: Vec<String>,
     /// `connect.ca_config`, if it is set.
     pub ca: Option<CaSettings>,

@@ -28,7 +28,7 @@ pub enum ConfigError {
     /// The value has the right type but is invalid.
     #[error("{file}: {key} = {value}: {problem}")]
     Value { file: String, key: String, value: String, problem: String },
-    /// One key in two spellings.
+    /// The same key is set under two spellings.
     #[error("{file}: {key} is written twice, as {first:?} and as {second:?}; leave one of them out")]
     Twice { file: String, key: String, first: String, second: String },
     /// Two keys that exclude each other, or one that requires another.
@@ -45,7 +45,7 @@ pub enum ConfigError {
     NoAddress { key: &'static str, candidates: Vec<String> },
     #[error("{first} and {second} are both on {address}; give one of them another port, or -1 to switch it off")]
     PortTwice { first: String, second: String, address: String },
-    /// `what` is the kind of the definition with its id or name, or its number.
+    /// An invalid service or check definition. `what` is its kind, with its ID, name or position.
     #[error("{file}: {what}: {problem}")]
     Definition { file: String, what: String, problem: String },
     #[error("{0}")]
@@ -53,7 +53,7 @@ pub enum ConfigError {
     /// Ends a list that is too long, with the number of errors that it leaves out.
     #[error("and {0} more")]
     Omitted(usize),
-    /// Several errors, none of them of this variant.
+    /// Several errors. They are never nested.
     #[error("{} errors occurred:{}", .0.iter().map(Self::count).sum::<usize>(), listed(.0))]
     Several(Vec<Self>),
 }
@@ -76,7 +76,7 @@ impl ConfigError {
         if let Self::Omitted(count) = self { *count } else { 1 }
     }
 
-    /// Whether it is an error of this file.
+    /// Whether the error concerns the file with this name.
     pub(crate) fn names(&self, name: &str) -> bool {
         match self {
             Self::Read { path, .. } | Self::Extension { path } | Self::TooLarge { path, .. } => {

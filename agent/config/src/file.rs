@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 /// Maximum size of a configuration file in bytes.
 const SIZE_MAX: u64 = 16 << 20;
 
-/// Enough for 32,000 rules of a policy. A policy that a server has stored is too short for so many values.
+/// Parser limits for policies and config entries: enough for 32,000 rules. No stored policy can exceed `values`.
 const DOCUMENT_LIMITS: Limits = Limits { containers: 1 << 16, values: 1 << 20, ..Limits::NONE };
 
 /// The name of a file in messages, and its content.
@@ -136,7 +136,7 @@ fn parse_document(text: &str, limits: Limits) -> Result<(Map<String, Value>, Opt
     Ok((map, tolerated.or_else(|| repeated.pop_first().map(DocumentError::Repeated))))
 }
 
-/// HCL's JSON allows a comma before a closing bracket, and ends with its first object. Positions are preserved.
+/// Converts HCL's lenient JSON to strict JSON, keeping offsets: drops trailing commas and text after the object.
 fn strict_json(text: &str, tolerated: &mut Option<DocumentError>) -> String {
     let mut json = String::new();
     let mut depth = 0_usize;
@@ -193,7 +193,7 @@ pub(super) fn written_twice(file: &str, key: &str) -> String {
     format!("{file}: {}", DocumentError::Repeated(key.to_owned()))
 }
 
-/// The file by which `secure install` names the data directory that needs a permit to bootstrap.
+/// The file in which `secure install` names the data directory that may bootstrap a cluster only with a permit.
 pub const BOOTSTRAP_ONCE: &str = "bootstrap-once";
 
 /// A file, or every `.hcl` and `.json` file of a directory in alphabetical order (not its subdirectories).

@@ -20,7 +20,7 @@ pub struct AgentArgs {
     pub format: Option<Format>,
     /// Fragments of HCL (`-hcl`).
     pub fragments: Vec<String>,
-    /// Settings that servers have given, in JSON.
+    /// The settings that the servers have sent, in JSON.
     pub given: Option<String>,
     pub settings: Raw,
 }
@@ -33,7 +33,7 @@ impl AgentArgs {
         self
     }
 
-    /// Chooses among several private addresses, unless a setting does.
+    /// Sets the address to advertise if the machine has several private ones, and no setting selects one.
     #[must_use]
     pub const fn prefer_address(mut self, address: std::net::IpAddr) -> Self {
         self.settings.preferred_address = Some(address);

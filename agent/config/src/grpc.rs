@@ -45,7 +45,7 @@ struct Files {
 }
 
 impl GrpcConfig {
-    /// A mistake closes the port with a warning, because earlier releases started with any value.
+    /// Reads the gRPC settings. An invalid one closes the port with a warning, as earlier releases accepted it.
     pub(crate) fn read(settings: &Settings<'_>, host: &Host, ports: &Ports, warnings: &mut Vec<String>) -> Self {
         let mut urls = |path, port| match settings.listeners(host, path, port, true) {
             Ok(addresses) => addresses.iter().map(url).collect(),

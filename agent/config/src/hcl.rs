@@ -22,14 +22,14 @@ pub(crate) struct HclError {
     pub message: String,
 }
 
-/// What a text may contain.
+/// Limits on the input of the parser.
 #[derive(Clone, Copy)]
 pub(crate) struct Limits {
-    /// The number of blocks, labels and lists, which take far more memory than their text.
+    /// Maximum number of blocks, labels and lists, which take far more memory than their text.
     pub containers: usize,
-    /// The number of values.
+    /// Maximum number of values.
     pub values: usize,
-    /// Whether `${` may be open at the end of a line, as in Consul. The text then takes in the following keys.
+    /// Whether an unclosed `${` may continue past the line and swallow the following keys, as in Consul.
     pub allows_open_interpolation: bool,
 }
 
@@ -71,7 +71,7 @@ pub(crate) fn line_and_column(text: &str, at: usize) -> (usize, usize) {
 /// An occurrence of a key in a file.
 #[derive(Debug)]
 pub(crate) struct Key {
-    /// With the blocks that it is in, in lower case: `service.check.interval`.
+    /// The key's path with its enclosing blocks, in lower case: `service.check.interval`.
     pub path: String,
     /// Offset in bytes.
     pub at: usize,
@@ -84,7 +84,7 @@ pub(crate) struct Key {
 /// The content of one pair of braces.
 #[derive(Debug)]
 pub(crate) struct Block {
-    /// Offset of its key, or of the brace in a list.
+    /// The byte offset of the block's key, or of its opening brace if the block is in a list.
     pub at: usize,
     /// Indexes of the keys inside, at any depth.
     pub keys: Range<usize>,
@@ -133,9 +133,9 @@ struct Parser<'a, 'b> {
     text: &'a str,
     at: usize,
     repeated: &'b mut Repeated,
-    /// What may still follow.
+    /// What remains of the limits.
     limits: Limits,
-    /// JSON is HCL, except for its strings.
+    /// Whether the text is JSON, which is parsed as HCL except for its strings.
     is_json: bool,
     outline: Option<Outline>,
 }
@@ -270,7 +270,7 @@ impl<'a> Parser<'a, '_> {
         Ok(labels.into_iter().rev().fold(inner, wrap))
     }
 
-    /// A pair of braces, which errors will place `at` this offset.
+    /// Parses a block in braces. `at` is the offset that errors about the block will report.
     fn block(&mut self, at: usize, depth: u32) -> Result<Value, OffsetError> {
         self.at += 1;
         let first_key = self.outline.as_ref().map_or(0, |outline| outline.keys.len());

@@ -5,13 +5,13 @@ use super::{AgentArgs, Host, encoding, file, hcl, load};
 use lictor_base::malformed::{Verdict, assert_round_trip};
 use serde_json::{Map, Value};
 
-/// HCL. It is not checked by writing it again, because lictor does not write HCL.
+/// Fuzzes the HCL parser. There is no round trip, because lictor does not write HCL.
 pub fn hcl(bytes: &[u8]) -> Verdict {
     let text = encoding::decode(bytes).map_err(|error| error.to_string())?;
     hcl::parse(&text, &mut Repeated::new(), hcl::Limits::NONE).map(drop).map_err(|error| error.to_string())
 }
 
-/// A JSON file.
+/// Fuzzes the parser of JSON files.
 pub fn json(bytes: &[u8]) -> Verdict {
     let text = encoding::decode(bytes).map_err(|error| error.to_string())?;
     let read = |text: &str| file::parse("malformed.json", text, file::Format::Json, &mut Vec::new());
@@ -37,7 +37,7 @@ fn without_fractions(map: Map<String, Value>) -> Map<String, Value> {
     map.into_iter().map(|(key, value)| (key, plain(value))).collect()
 }
 
-/// A whole configuration together with a data directory: schema, rules, addresses, definitions.
+/// Fuzzes a whole configuration with a data directory: schema, rules, addresses and definitions.
 pub fn file(bytes: &[u8]) -> Verdict {
     let text = str::from_utf8(bytes).map_err(|error| error.to_string())?;
     let host = Host::new("box", &[("lo", [127, 0, 0, 1].into()), ("eth0", [10, 0, 0, 7].into())]);

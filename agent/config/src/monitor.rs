@@ -47,12 +47,12 @@ impl MonitorConfig {
         })
     }
 
-    /// Ignores entries that are not valid.
+    /// Creates the settings from the entries of `allow`. Invalid entries are ignored.
     pub fn new(allow: &[&str], token: Secret) -> Self {
         Self { allow: allow.iter().copied().filter_map(parse).collect(), token, ..Self::default() }
     }
 
-    /// For `-dev`, whose ordinary port runs any check too.
+    /// Allows every address if `allow` is empty. This is for `-dev`, where the ordinary API can run any check anyway.
     pub(crate) fn allow_all_by_default(&mut self) {
         if self.allow.is_empty() {
             self.allow = ["0.0.0.0/0", "::/0", "127.0.0.0/8", "[::1]"].into_iter().filter_map(parse).collect();
@@ -67,17 +67,17 @@ impl MonitorConfig {
         &self.logins
     }
 
-    /// `acl.tokens.monitor`
+    /// The monitor's token (`acl.tokens.monitor`).
     pub const fn token(&self) -> &Secret {
         &self.token
     }
 
-    /// How many more results in a row a vote needs to turn passing, and to turn critical.
+    /// How many extra results in a row a vote needs to turn passing, and to turn critical.
     pub const fn thresholds(&self) -> (u32, u32) {
         self.thresholds
     }
 
-    /// Whether a probe may go there. A ping has no port.
+    /// Whether a probe may connect to this address and port. A ping has no port.
     pub fn allows(&self, ip: IpAddr, port: Option<u16>) -> bool {
         let ip = ip.to_canonical();
         let covers = |network: &IpNet| {
@@ -102,7 +102,7 @@ fn is_local(ip: IpAddr) -> bool {
 }
 
 fn parse(text: &str) -> Option<(IpNet, RangeInclusive<u16>)> {
-    // The end of `fd00::7:5432` may be meant as a port.
+    // Refuse an ambiguous address such as `fd00::7:5432`, whose end may be meant as a port.
     if text.parse::<Ipv6Addr>().is_ok() && text.rsplit(':').next()?.parse::<u16>().is_ok_and(|port| port > 9) {
         return None;
     }

@@ -6,7 +6,7 @@ use super::settings::Settings;
 use lictor_catalog::model::NO_GOSSIP_META;
 use std::collections::BTreeMap;
 
-/// Returns a warning if the setting cannot work as it is given.
+/// Applies `disable_gossip`. Returns a warning if a related setting is ignored or cannot work.
 pub(crate) fn apply(settings: &Settings<'_>, resolved: &mut Resolved) -> Option<String> {
     if !resolved.gossips {
         return address_warning(resolved);
@@ -36,8 +36,8 @@ impl Resolved {
         self.encrypt.is_some() && !self.gossip_plaintext.incoming
     }
 
-    /// Whether a new server needs a token, unless its certificate has the servers' name. Where gossip requires a key,
-    /// being a member is its credential.
+    /// Whether a new server must present a token, unless its certificate has the servers' name. If gossip requires a
+    /// key, membership is proof enough.
     pub const fn admits_servers_by_token(&self) -> bool {
         self.acl.enabled && !self.acl.open && !self.requires_gossip_key()
     }

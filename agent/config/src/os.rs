@@ -23,7 +23,7 @@ mod unix {
         Ok(Group::from_name(name)?.map(|group| group.gid.as_raw()))
     }
 
-    /// `None` leaves the user or the group unchanged.
+    /// Changes the owner of a file. `None` leaves the user or the group unchanged.
     pub(crate) fn set_owner(path: &Path, user: Option<u32>, group: Option<u32>) -> io::Result<()> {
         chown(path, user, group)
     }

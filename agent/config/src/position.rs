@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::path::Path;
 
 impl Key {
-    /// Whether its value is this text in quotes.
+    /// Whether the key's value, in quotes, equals `quoted`.
     fn has_quoted_value(&self, quoted: &str) -> bool {
         format!("{:?}", self.text.as_deref().unwrap_or_default()) == quoted
     }
@@ -84,7 +84,7 @@ impl Positions {
         candidates.get(number).or_else(|| candidates.last()).map(|key| key.at)
     }
 
-    /// The key that the problem is about, or else the definition, which may be that of a check in a service.
+    /// The offset of an error in a definition: that of the faulty key, or else of the innermost definition.
     fn of_definition(&mut self, file: &str, what: &str, problem: &str) -> Option<usize> {
         let keys = self.keys(file);
         let message = format!("{what}: {problem}");

@@ -24,7 +24,7 @@ pub(crate) struct Leaf {
 pub(crate) struct Fingerprints(BTreeMap<String, u64>);
 
 impl Fingerprints {
-    /// The paths at which a later reading differs.
+    /// The paths whose values differ in `later`.
     pub(crate) fn changed<'a>(&'a self, later: &'a Self) -> impl Iterator<Item = String> + use<'a> {
         let paths: BTreeSet<&String> = self.0.keys().chain(later.0.keys()).collect();
         paths.into_iter().filter(move |path| self.0.get(*path) != later.0.get(*path)).cloned()
@@ -233,7 +233,7 @@ fn normalise(source: &Arc<str>, path: &str, key: Key, value: &Value) -> Result<V
         Kind::Boolean if !value.is_boolean() => refuse("true or false"),
         Kind::Number if !value.is_number() => {
             match (key.effect, value.as_str().map(str::parse::<serde_json::Number>)) {
-                // The first release did not check the keys that it ignored.
+                // Accept a quoted number for a key without effect, because the first release did not check those.
                 (Effect::Unused(_) | Effect::Irrelevant(_), Some(Ok(number))) => Ok(number.into()),
                 _ => refuse("a number"),
             }
@@ -293,7 +293,7 @@ fn normalise(source: &Arc<str>, path: &str, key: Key, value: &Value) -> Result<V
                 }
                 let mut definition = definition::to_request_body(what, part);
                 definition.insert(ORIGIN.to_owned(), Value::String(source.to_string()));
-                // As a text it takes a fraction of the memory, and there may be thousands.
+                // Store the definition as JSON text, which takes a fraction of the memory; there may be thousands.
                 found.push(Value::String(Value::Object(definition).to_string()));
             }
             errors.into_result(Value::Array(found))
@@ -304,7 +304,7 @@ fn normalise(source: &Arc<str>, path: &str, key: Key, value: &Value) -> Result<V
 /// Key under which a definition carries its origin until it is read. No definition has this key itself.
 const ORIGIN: &str = "\u{0}origin";
 
-/// A definition as it is written, and its origin.
+/// Parses a definition that was stored as JSON text, and returns it with its origin.
 pub(crate) fn parse_definition(text: &str) -> (Value, String) {
     let mut definition: Value = serde_json::from_str(text).expect("a text that was written here");
     let origin = definition.as_object_mut().and_then(|map| map.remove(ORIGIN));

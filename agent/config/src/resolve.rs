@@ -33,13 +33,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Maximum size of a value or a transaction in bytes. With its metadata it must fit into one command.
+/// Maximum size of a KV value or a transaction in bytes. With its metadata it must fit into one Raft command.
 const REPLICATED_MAX: usize = COMMAND_BYTES_MAX - (1 << 20);
 
-/// The number of scheduled backups that are kept, and of daily ones, unless another is set.
+/// Default number of scheduled backups that are kept, and of daily ones.
 const BACKUPS_RETAINED: usize = 30;
 
-/// The datacenter, unless another is set.
+/// The default datacenter.
 const DATACENTER: &str = "dc1";
 
 /// A parsed definition with its origin.
@@ -168,7 +168,7 @@ impl Settings<'_> {
         facility.map_or_else(|| self.refuse("syslog_facility", problem), |facility| Ok(Some(facility)))
     }
 
-    /// Requests per second; a negative number means no limit.
+    /// Reads a rate in requests per second; a negative number means no limit.
     fn rate(&self, path: &str, burst: Option<u32>) -> Rate {
         let per_second = self.0.get(path).and_then(|leaf| leaf.value.as_f64()).filter(|rate| *rate >= 0.0);
         let per_second = per_second.unwrap_or(f64::INFINITY);
@@ -246,7 +246,7 @@ impl Settings<'_> {
     }
 
     fn tls(&self, server: bool, warnings: &mut Vec<String>) -> Result<TlsConfig, ConfigError> {
-        // Errors in these two are reported where they are read.
+        // Use the default on an error: invalid datacenter names are reported where they are resolved.
         let datacenter = self.datacenters().map_or_else(|_| DATACENTER.to_owned(), |(own, _)| own);
         let domain = rules::domain(self, "domain").ok().flatten().unwrap_or_else(|| dns::DOMAIN.to_owned());
         tls::read(self, server, format!("server.{datacenter}.{domain}").trim_end_matches('.').to_owned(), warnings)
@@ -414,7 +414,7 @@ impl Settings<'_> {
     }
 }
 
-/// `0.0.0.0` becomes `::` where members can reach the agent only by IPv6.
+/// The address to bind to. The default `0.0.0.0` becomes `::` if members can reach the agent only by IPv6.
 fn bind_address(settings: &Settings<'_>, host: &Host) -> Result<IpAddr, ConfigError> {
     if let Some(bind) = settings.address(host, "bind_addr")?.filter(|bind| *bind != Ipv4Addr::UNSPECIFIED) {
         return Ok(bind);
@@ -567,7 +567,7 @@ pub(crate) fn resolve(raw: &Raw, dev: bool, host: &Host, mut warnings: Vec<Strin
     finish(resolved, &settings, debug_services, debug_checks, warnings, port_warnings)
 }
 
-/// Checks the settings together, and adds the warnings and the rendering.
+/// Validates the resolved settings as a whole, and adds the warnings and `DebugConfig`.
 fn finish(
     mut resolved: Resolved,
     settings: &Settings<'_>,

@@ -36,9 +36,9 @@ pub struct Resolved {
     pub datacenter: String,
     pub primary_datacenter: String,
     pub node_name: String,
-    /// Set by the operator; otherwise the node uses the id in the data directory, or a new one.
+    /// The configured node ID. Without one, the node uses the ID in the data directory, or a new one.
     pub node_id: Option<Uuid>,
-    /// `None` with `-dev`: everything stays in memory.
+    /// The data directory; `None` with `-dev`, where everything stays in memory.
     pub data_dir: Option<PathBuf>,
     /// Files and directories that were read, in order.
     pub config_paths: Vec<PathBuf>,
@@ -47,7 +47,7 @@ pub struct Resolved {
     pub dev: bool,
     pub server: bool,
     pub bootstrap: bool,
-    /// 1 with `bootstrap`; 0 on clients and on servers that only join.
+    /// The number of servers to wait for: 1 with `bootstrap`; 0 on clients and on servers that only join.
     pub bootstrap_expect: u32,
     pub ui: UiConfig,
     pub enable_debug: bool,
@@ -71,7 +71,7 @@ pub struct Resolved {
     pub rpc_hold_timeout: Duration,
 
     pub node_meta: BTreeMap<String, String>,
-    /// Added to those that follow from `advertise`, or replacing them.
+    /// The configured tagged addresses. They add to or override those derived from the advertised address.
     pub tagged_addresses: BTreeMap<String, String>,
     /// The gossip key, unless the keyring was changed at run time.
     pub encrypt: Option<Key>,
@@ -79,9 +79,9 @@ pub struct Resolved {
     pub gossip_plaintext: Plaintext,
     pub disable_keyring_file: bool,
     pub disable_coordinates: bool,
-    /// False for a client agent with `disable_gossip`.
+    /// Whether the agent takes part in gossip; false for a client agent with `disable_gossip`.
     pub gossips: bool,
-    /// Whether a leader looks for other evidence when many agents fail in gossip at once.
+    /// Whether the leader seeks confirmation outside gossip when many agents appear to fail at once.
     pub mass_failure_brake: bool,
 
     pub acl: AclConfig,
@@ -104,7 +104,7 @@ pub struct Resolved {
     pub trust_domain: Option<Uuid>,
     pub signing: Signing,
     pub mesh_bootstrap: MeshBootstrap,
-    /// `enable_central_service_config`
+    /// Whether central service defaults apply (`enable_central_service_config`).
     pub central_defaults: bool,
     /// `default_intention_policy`, if it is set. Any word but `allow` denies.
     pub intentions_allow: Option<bool>,
@@ -114,13 +114,13 @@ pub struct Resolved {
     /// The definitions in files.
     pub services: Vec<ServiceSpec>,
     pub checks: Vec<CheckSpec>,
-    /// Blocks as written; `cli::watches` reads them.
+    /// The `watches` blocks as written; `cli::watches` parses them.
     pub watches: Vec<Value>,
 
     /// The whole configuration as JSON under Consul's names, with secrets shown as `hidden` (`DebugConfig` in
     /// `agent/self`). It is kept as a text, which takes a fraction of the memory.
     pub debug: Arc<str>,
-    /// To be logged once logging has started.
+    /// Warnings about the configuration, to be logged once logging has started.
     pub warnings: Vec<String>,
 }
 
@@ -149,9 +149,9 @@ pub struct Addresses {
     pub client: Vec<IpAddr>,
     pub bind: IpAddr,
     pub advertise: IpAddr,
-    /// Empty when `ports.http` is negative; likewise `dns`.
+    /// The HTTP addresses; empty when `ports.http` is negative. The same applies to `dns`.
     pub http: Vec<HttpAddr>,
-    /// Empty unless `ports.https` is set.
+    /// The HTTPS addresses; empty unless `ports.https` is set.
     pub https: Vec<SocketAddr>,
     pub dns: Vec<SocketAddr>,
     pub serf_lan: SocketAddr,
@@ -159,7 +159,7 @@ pub struct Addresses {
     pub serf_lan_allowed: Vec<IpNet>,
     pub serf_wan: Option<SocketAddr>,
     pub server_rpc: SocketAddr,
-    /// Where the last three ports really listen.
+    /// The addresses at which the server and gossip ports actually listen.
     pub cluster: ClusterListeners,
 }
 
@@ -169,7 +169,7 @@ pub struct AclConfig {
     pub enabled: bool,
     /// Whether the default policy is `allow`.
     pub open: bool,
-    /// Whether that policy is configured. Otherwise a client agent follows its servers.
+    /// Whether the default policy is configured. Otherwise a client agent uses that of its servers.
     pub has_policy: bool,
     /// How a client agent resolves tokens while no server is reachable.
     pub down: DownPolicy,
@@ -189,7 +189,7 @@ pub struct AclConfig {
 }
 
 impl AclConfig {
-    /// Whether what no rule covers is allowed, as everything is without access control.
+    /// Whether requests that no rule covers are allowed. Always true without ACLs.
     pub const fn allows_by_default(&self) -> bool {
         !self.enabled || self.open
     }
@@ -208,14 +208,14 @@ pub enum DownPolicy {
 /// The tokens that an agent uses itself; empty ones are not set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AgentTokens {
-    /// For its own node.
+    /// The token for the agent's own node.
     pub agent: Secret,
-    /// For requests without a token.
+    /// The token for requests without one.
     pub default: Secret,
-    /// For its own API while no server is reachable.
+    /// The token that grants access to the agent's own API while no server is reachable.
     pub recovery: Secret,
     pub replication: Secret,
-    /// For services and checks in configuration files.
+    /// The token for services and checks in configuration files.
     pub files: Secret,
     pub dns: Secret,
 }
@@ -239,7 +239,7 @@ pub enum AgentToken {
 }
 
 impl AgentToken {
-    /// Every one, by its name in the API.
+    /// All tokens, each with its name in the API.
     pub const ALL: [(Self, &str); 6] = [
         (Self::Agent, "agent"),
         (Self::Recovery, "agent_recovery"),
@@ -281,7 +281,7 @@ impl JoinConfig {
 /// When and how the agent leaves the cluster.
 #[derive(Clone, Debug)]
 pub struct LeaveConfig {
-    /// `Some(false)`: after a leave, the members that were known are forgotten.
+    /// `rejoin_after_leave`. With `Some(false)`, the agent forgets the known members when it leaves.
     pub rejoin_after_leave: Option<bool>,
     pub leave_on_terminate: bool,
     pub skip_leave_on_interrupt: bool,
@@ -311,7 +311,7 @@ pub struct HttpConfig {
     pub session_ttl_min: Duration,
     /// Whether a session ends when its TTL has passed. In Consul it may take twice as long.
     pub session_ttl_exact: bool,
-    /// Sorted, with names as written.
+    /// Extra headers for every response, sorted, with their names as written.
     pub response_headers: Vec<(String, String)>,
     pub block_endpoints: Vec<String>,
     /// Networks from which writes are allowed; all if empty.
@@ -320,29 +320,29 @@ pub struct HttpConfig {
     pub origins: Origins,
     /// Whether paths of HTTP requests may contain unprintable characters.
     pub unprintable_paths: bool,
-    /// If it is not set, only requests without TLS are verified. Over HTTPS, the browser itself verifies the host.
+    /// Whether the `Host` of browser requests is verified. By default only without TLS: over HTTPS the browser does it.
     pub verify_browser_host: Option<bool>,
     /// Whether `?cached` has an effect.
     pub use_cache: bool,
-    /// Zero if default reads go to the leader.
+    /// How stale a discovery read may be by default; zero if such reads go to the leader.
     pub discovery_max_stale: Duration,
 }
 
 /// The `backups` block: the backups that a server writes by itself.
 #[derive(Clone, Copy, Debug)]
 pub struct BackupConfig {
-    /// `None` if there is no schedule.
+    /// The time between scheduled backups; `None` if there is no schedule.
     pub interval: Option<Duration>,
     pub retain: usize,
     pub retain_daily: usize,
 }
 
-/// Timing and log of consensus.
+/// The timing and log settings of Raft.
 #[derive(Clone, Debug)]
 pub struct RaftConfig {
     pub algorithm: Algorithm,
     pub priority: u32,
-    /// `None` selects lictor's own timing.
+    /// `raft_multiplier`; `None` selects lictor's own timing.
     pub multiplier: Option<u32>,
     pub snapshot_threshold: u64,
     pub snapshot_interval: Duration,
@@ -383,7 +383,7 @@ pub struct Rotation {
     pub old_files: Option<usize>,
 }
 
-/// The log also goes to the machine's syslog.
+/// The settings for also logging to the machine's syslog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Syslog {
     /// The number of the facility (RFC 5424 §6.2.1).
@@ -391,7 +391,7 @@ pub struct Syslog {
 }
 
 impl Syslog {
-    /// By the facility's name.
+    /// The settings for the facility with this name; `None` if it is unknown.
     pub fn named(name: &str) -> Option<Self> {
         const NAMES: &str = "KERN USER MAIL DAEMON AUTH SYSLOG LPR NEWS UUCP CRON AUTHPRIV FTP";
         let name = name.to_ascii_uppercase();
@@ -444,9 +444,9 @@ impl LogLevel {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Limits {
     pub kv_max_value_size: usize,
-    /// Never less than `kv_max_value_size`.
+    /// Maximum size of a transaction request in bytes; never less than `kv_max_value_size`.
     pub txn_max_req_len: usize,
-    /// 0 for no limit.
+    /// Maximum number of HTTP connections from one client address; 0 for no limit.
     pub http_max_conns_per_client: usize,
     /// Whether `http_max_conns_per_client` is set.
     pub has_connection_limit: bool,
@@ -458,9 +458,9 @@ pub struct Limits {
 /// A rate limit.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Rate {
-    /// Infinite for no limit.
+    /// Requests per second; infinite for no limit.
     pub per_second: f64,
-    /// How many may come at once.
+    /// Maximum number of requests in a burst.
     pub burst: u32,
 }
 
@@ -478,7 +478,7 @@ pub enum Enforcement {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct RateLimits {
     pub enforcement: Enforcement,
-    /// Requests that a server serves.
+    /// The limit for reads that a server serves.
     pub read: Rate,
     pub write: Rate,
     /// Requests that a client agent forwards to servers.

@@ -111,7 +111,7 @@ pub(crate) fn data_dir(
     }
 }
 
-/// Whether this server may form a cluster alone, and otherwise how many servers must have met.
+/// Returns whether this server may form a cluster alone (`bootstrap`), and `bootstrap_expect`.
 pub(crate) fn bootstrap(
     settings: &Settings<'_>,
     server: bool,
@@ -284,7 +284,7 @@ pub(crate) fn networks(settings: &Settings<'_>, path: &str) -> Result<Vec<IpNet>
     settings.texts(path).iter().map(parse).collect()
 }
 
-/// Two listeners must not share an address; a wildcard covers every address.
+/// Checks that no two listeners share an address and port. A wildcard covers every address.
 fn ports(resolved: &Resolved, shared: &[SharedListener]) -> Result<(), ConfigError> {
     let mut taken: Vec<(&str, SocketAddr)> = vec![("ports.server", resolved.addresses.server_rpc)];
     taken.push(("ports.serf_lan", resolved.addresses.serf_lan));
@@ -361,7 +361,7 @@ pub(crate) fn origins(settings: &Settings<'_>, node_name: &str, dns: &DnsConfig)
     }
 }
 
-/// Servers decide for all agents, and `acl.enabled` alone would look like protection.
+/// Requires `acl.default_policy` on a server with ACLs, because `acl.enabled` alone only looks like protection.
 pub(crate) fn default_policy(settings: &Settings<'_>, is_required: bool) -> Result<(), ConfigError> {
     let is_set = ["acl.default_policy", "acl_default_policy"].into_iter().any(|path| settings.text(path).is_some());
     if !is_required || !settings.on("acl.enabled") || is_set {

@@ -19,20 +19,20 @@ pub(crate) enum Kind {
     TextMap,
     /// Blocks of `service` or `check`, one or many, gathered under the plural.
     Definitions,
-    /// One block or many, read where they are used.
+    /// One block or many. The code that uses them validates them.
     Blocks,
-    /// Read where it is used.
+    /// Any value. The code that uses it validates it.
     Anything,
 }
 
 /// The effect of a key in lictor, with its default as written in a file; empty if there is none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// Has an effect. The default is that of a client agent; a test holds it to `resolve`.
+    /// The key has an effect. The default is that of a client agent; a test compares it with what `resolve` returns.
     Works(&'static str),
     /// No effect yet, unlike in Consul: any value except the default is accepted with a warning.
     Unused(&'static str),
-    /// No effect, and none is missing: any value is accepted silently.
+    /// The key has no effect, and lictor needs none: any value is accepted silently.
     Irrelevant(&'static str),
 }
 
@@ -40,16 +40,16 @@ pub(crate) enum Effect {
 pub(crate) struct Key {
     pub(crate) kind: Kind,
     pub(crate) effect: Effect,
-    /// What it is for, in Markdown.
+    /// The description of the key, in Markdown.
     text: &'static str,
 }
 
 impl Key {
-    /// What it is for, as plain text.
+    /// The description of the key, as plain text.
     pub(crate) fn help(self) -> String {
         let mut plain = String::with_capacity(self.text.len());
         let mut rest = self.text;
-        // Of a link, its text.
+        // Replace each Markdown link by its text.
         while let Some((before, link)) = rest.split_once('[')
             && let Some((text, target)) = link.split_once("](")
             && let Some((_, after)) = target.split_once(')')
@@ -81,7 +81,7 @@ const VERSIONS: &str = "TLS_AUTO TLSv1_0 TLSv1_1 TLSv1_2 TLSv1_3";
 
 type Row = (&'static str, Kind, Effect, &'static str);
 
-/// A row for each line, however long that is.
+/// Builds the table of keys. As a macro, it keeps rustfmt from splitting long rows.
 macro_rules! rows {
     ($($path:literal $kind:ident $(($words:expr))? $effect:ident($default:literal) $text:literal;)*) => {
         &[$(($path, $kind $(($words))?, $effect($default), $text)),*]
@@ -504,7 +504,7 @@ const TABLE: &[Row] = rows! {
     "xds.update_max_per_second" Number Unused("250") "Updates of proxies per second.";
 };
 
-/// What stands at a path.
+/// What the schema has at a path.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Found {
     Key(&'static str, Key),
@@ -522,8 +522,7 @@ pub(crate) fn find(path: &str) -> Found {
     }
 }
 
-/// Settings that a running agent applies when it reads its configuration again. So are all under `autopilot`,
-/// `dns_config` and `tls`.
+/// The settings that a reload applies to a running agent, besides all under `autopilot`, `dns_config` and `tls`.
 const LIVE: &[&str] = &[
     "acl.tokens.agent",
     "acl.tokens.agent_master",

@@ -63,7 +63,7 @@ impl Settings<'_> {
         Ok(usize::try_from(number).unwrap_or(usize::MAX))
     }
 
-    /// A limit for which 0 means none. So does a negative number.
+    /// Reads a limit, for which 0 and negative numbers mean no limit.
     pub(super) fn limit(&self, path: &str, default: u32) -> Result<u32, ConfigError> {
         match self.integer(path) {
             Some(number) => Ok(u32::try_from(number.max(0)).unwrap_or(u32::MAX)),

@@ -17,7 +17,7 @@ pub struct SharedListener {
 }
 
 impl SharedListener {
-    /// Client agents have none.
+    /// Reads the listeners of the shared ports. Client agents have none.
     pub(crate) fn read(settings: &Settings<'_>, host: &Host) -> Result<Vec<Self>, ConfigError> {
         let mut listeners = Vec::new();
         for ((port, addresses), has_tls) in KEYS.into_iter().zip([false, true]) {
@@ -40,7 +40,7 @@ impl SharedListener {
         self.has_tls
     }
 
-    /// The settings for its port and for its address.
+    /// The configuration keys of this listener's port and address.
     pub const fn keys(&self) -> (&'static str, &'static str) {
         KEYS[self.has_tls as usize]
     }

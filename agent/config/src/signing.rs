@@ -11,7 +11,7 @@ use std::time::Duration;
 /// The built-in provider, under Consul's name.
 const PROVIDER: &str = "consul";
 pub const VAULT: &str = "vault";
-/// In [`CaSettings::written`], it names any other provider than the built-in one.
+/// The key in [`CaSettings::written`] that names the provider, unless that is the built-in one.
 pub const PROVIDER_KEY: &str = "lictor-provider";
 
 /// Range of the TTL of a service's certificate.
@@ -55,9 +55,9 @@ pub struct CaSettings {
     pub signing: Signing,
     /// The type and size of the root's key, if either was given.
     pub key_kind: Option<(&'static str, u32)>,
-    /// In PEM, or empty.
+    /// The root's private key in PEM; empty if none is given.
     pub private_key: Secret,
-    /// In PEM, or empty.
+    /// The root certificate in PEM; empty if none is given.
     pub root_certificate: String,
     /// The settings as they were written, in JSON, without the private key and credentials.
     pub written: String,
@@ -80,7 +80,7 @@ impl CaSettings {
 
         let private_key = config.string("PrivateKey")?;
         let root_certificate = config.string("RootCert")?;
-        // A type that contradicts a given key would replace the root when the settings are read and written back.
+        // With a private key, hide its type too: written back, a wrong type would replace the root.
         let hidden = [PROVIDER_KEY, "Token", "AuthMethod", "PrivateKey", "PrivateKeyType", "PrivateKeyBits"];
         let hidden = if private_key.is_empty() { &hidden[..4] } else { &hidden[..] };
         let written = config.iter().filter(|(key, _)| !hidden.iter().any(|hidden| same(key, hidden)));
@@ -133,6 +133,8 @@ impl CaSettings {
     }
 }
 
+/// Checks that a CA provider is supported.
+///
 /// # Errors
 /// [`CaConfigError::Provider`].
 pub fn provided_by(provider: &str) -> Result<(), CaConfigError> {
@@ -145,7 +147,7 @@ fn lifetimes(config: &Object<'_>) -> Result<Signing, CaConfigError> {
         leaf_life: config.duration("LeafCertTTL")?.unwrap_or(default.leaf_life),
         intermediate_life: config.duration("IntermediateCertTTL")?.unwrap_or(default.intermediate_life),
         root_life: config.duration("RootCertTTL")?.unwrap_or(default.root_life),
-        // Stored as Consul's own provider does, for the tests of its client.
+        // Store `test_state` as Consul's built-in provider does; the tests of its API client rely on that.
         state: config.string_map("test_state")?,
     };
     check(&signing)?;

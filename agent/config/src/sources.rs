@@ -53,7 +53,7 @@ impl Sources {
         Ok((Self { args, files: packed(files), started: merged.clone(), merged, detects_address }, config))
     }
 
-    /// Whether the advertised address is the machine's only one, rather than a setting.
+    /// Whether the advertised address was detected from the machine's interfaces, rather than configured.
     pub const fn detects_address(&self) -> bool {
         self.detects_address
     }

@@ -414,7 +414,7 @@ fn by_type(a: &Interface, b: &Interface) -> Ordering {
     a.ip().is_ipv6().cmp(&b.ip().is_ipv6())
 }
 
-/// Larger networks first.
+/// Orders interfaces by the size of their network, largest first.
 fn by_size(a: &Interface, b: &Interface) -> Ordering {
     a.network.prefix_len().cmp(&b.network.prefix_len())
 }

@@ -14,7 +14,7 @@ pub struct TlsConfig {
     pub verify_outgoing: bool,
     /// The name in the certificate of every server of this datacenter; `None` if any certificate of the CA is accepted.
     pub server_name: Option<String>,
-    /// The servers' name, if it is not verified. A server whose own certificate has it still requires it of the others.
+    /// The servers' name, if unverified. A server whose certificate has it still requires it of other servers.
     pub unverified_server_name: Option<String>,
     pub auto_encrypt: AutoEncrypt,
     /// A missing setting that prevents the agent from starting.
@@ -31,7 +31,7 @@ pub struct ListenerTls {
     pub own: Option<(PathBuf, PathBuf)>,
     /// Whether clients must present a certificate from one of the CAs.
     pub verify_incoming: bool,
-    /// Whether only TLS 1.3 is spoken.
+    /// Whether only TLS 1.3 is accepted.
     pub newest_only: bool,
     /// The cipher suites for TLS 1.2, by name; all if empty.
     pub ciphers: Vec<String>,
@@ -46,11 +46,11 @@ impl ListenerTls {
 /// Certificates that client agents get from servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AutoEncrypt {
-    /// Whether this server issues them to every agent that the ACL policy allows (`allow_tls`).
+    /// Whether this server issues certificates to every agent that the ACL policy allows (`allow_tls`).
     pub give: bool,
-    /// Whether this client agent requests one.
+    /// Whether this client agent requests a certificate.
     pub take: bool,
-    /// What the certificate is valid for beside `localhost`.
+    /// The names that the certificate is valid for, besides `localhost`.
     pub names: Vec<String>,
     pub addresses: Vec<IpAddr>,
 }
@@ -173,7 +173,7 @@ fn auto_encrypt(settings: &Settings<'_>, server: bool) -> Result<AutoEncrypt, Co
 
 /// Reads `tls.grpc`.
 pub(super) fn grpc(settings: &Settings<'_>) -> Result<ListenerTls, ConfigError> {
-    // What is wrong in `tls.defaults` is reported for the other ports.
+    // Discard the warnings: those about `tls.defaults` are reported for the other ports.
     Stanza { settings, name: "grpc", old_verify: "tls.grpc.verify_incoming" }.read(&mut Vec::new())
 }
 

@@ -36,7 +36,7 @@ fn holds_objects(list: &[Value]) -> bool {
 
 /// A number, as an integer where possible: programs without integers write `8500.0` and `8.5e3`.
 pub(super) fn number(value: f64) -> Option<Number> {
-    /// Up to this number every integer is exact.
+    /// 2^53: up to this number, an `f64` represents every integer exactly.
     const EXACT: f64 = 9_007_199_254_740_992.0;
     if value.fract() == 0.0 && value.abs() <= EXACT {
         Some(Number::from(value as i64))

@@ -11,7 +11,7 @@ const PATH: &str = "/ui/";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UiConfig {
     pub enabled: bool,
-    /// Begins and ends with a slash.
+    /// The URL path of the UI. It begins and ends with a slash.
     pub path: String,
     /// A directory that is served instead of the built-in files.
     pub dir: Option<PathBuf>,

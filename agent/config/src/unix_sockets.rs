@@ -7,7 +7,7 @@ use super::settings::Settings;
 use std::io;
 use std::path::Path;
 
-/// `None` leaves the system's default.
+/// The owner and permissions of unix sockets. A field that is `None` keeps the system's default.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UnixSockets {
     mode: Option<u32>,

@@ -24,7 +24,7 @@ pub const KEYS: [&str; 14] = [
     "TLSSkipVerify",
 ];
 const ADDRESS: &str = "https://127.0.0.1:8200";
-/// For each auth method: a parameter that names a file, and the parameter that the file holds.
+/// Login parameters that are read from files: the auth method, the parameter with the path, and the one that it fills.
 const FILES: [(&str, &str, &str); 4] = [
     ("approle", "role_id_file_path", "role_id"),
     ("approle", "secret_id_file_path", "secret_id"),
@@ -33,18 +33,18 @@ const FILES: [(&str, &str, &str); 4] = [
 ];
 const KUBERNETES_TOKEN: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
 
-/// The catalog stores it as JSON, so its fields keep their names.
+/// The settings of the Vault CA provider. The catalog stores them as JSON, so fields must not be renamed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VaultSettings {
     pub server: VaultServer,
-    /// Settings that were read back have none.
+    /// The credentials; `None` in settings that were read back from the API, which hides them.
     pub credentials: Option<Credentials>,
-    /// Empty in the files of a secondary.
+    /// The mount path of the root's PKI engine; empty in a secondary datacenter's configuration.
     pub root_path: String,
     pub root_namespace: String,
 }
 
-/// Where credentials are sent. An empty text is an absent setting.
+/// The Vault server to which credentials are sent. An empty string is an absent setting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VaultServer {
     pub address: String,
@@ -61,7 +61,7 @@ pub struct VaultServer {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Credentials {
     Token(Secret),
-    /// `files` has the paths of further parameters.
+    /// A login with an auth method. `files` maps further parameters to the files that hold their values.
     Login {
         mount: String,
         parameters: BTreeMap<String, Secret>,
@@ -69,7 +69,7 @@ pub enum Credentials {
     },
 }
 
-/// Without slashes at its ends. It becomes part of URLs.
+/// Reads a Vault path for use in URLs, without leading and trailing slashes.
 fn path(config: &Object<'_>, key: &str) -> Result<String, CaConfigError> {
     let path = config.string(key)?.trim_matches('/').to_owned();
     let is_plain = path.chars().all(|c| c.is_ascii_alphanumeric() || "-_./".contains(c)) && !path.contains("..");
@@ -127,7 +127,7 @@ impl Credentials {
     fn login(method: &Object<'_>) -> Result<Self, CaConfigError> {
         let kind = method.string("Type")?;
         let given = method.object("Params")?;
-        // Other values are settings of Vault's own agent.
+        // Keep only strings: other values are settings for Vault Agent.
         let texts = given
             .iter()
             .flat_map(Object::iter)

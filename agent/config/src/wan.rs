@@ -10,11 +10,11 @@ use lictor_gossip::GossipConfig;
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// Stands for the datacenter in the WAN pool. Real names are in lower case, so no LAN accepts its members.
+/// The datacenter name that the WAN pool uses. Real names are in lower case, so no LAN accepts the pool's members.
 const POOL: &str = "WAN";
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(72 * 3600);
-/// Shorter intervals would keep a server busy with gossip alone.
+/// Minimum gossip and probe interval. A shorter one would keep a server busy with gossip alone.
 const INTERVAL_MIN: Duration = Duration::from_millis(50);
 
 /// The WAN pool, and the addresses for other datacenters. A reload does not apply them.
@@ -25,7 +25,7 @@ pub struct WanConfig {
     /// `retry_join_wan` and `start_join_wan`.
     pub join: Vec<String>,
     pub retry_interval: Duration,
-    /// 0 is no limit.
+    /// Maximum number of attempts to join; 0 for no limit.
     pub retry_max: u32,
     /// `translate_wan_addrs`
     pub translate: bool,
@@ -58,7 +58,7 @@ impl Probes {
     }
 }
 
-/// A mistake is only a warning, because earlier releases started with any value.
+/// Turns an error into a warning and ignores the setting, because earlier releases accepted any value.
 fn lenient<T>(value: Result<T, ConfigError>, warnings: &mut Vec<String>) -> Option<T> {
     value.inspect_err(|error| warnings.push(format!("{error}; the setting is ignored"))).ok()
 }
