@@ -3,7 +3,7 @@
 use crate::os;
 use std::io;
 
-/// An error of another crate, where an interface cannot name its type.
+/// A boxed error, for interfaces that cannot name another crate's error type.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The reason without the error's number: `no such file or directory`, `connection refused`. Spelled as Consul prints

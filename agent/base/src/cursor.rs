@@ -4,9 +4,9 @@ use crate::backoff::Backoff;
 use crate::rng::Rng;
 use std::time::Duration;
 
-/// Bounds the rate of queries while a result changes constantly, or a server does not block.
+/// The delay between queries. It limits their rate while a result changes constantly, or a server does not block.
 const QUERY_INTERVAL: Duration = Duration::from_millis(20);
-/// For responses without an index.
+/// The delay after a response without an index, which cannot be used to block.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Decides which index the next query waits on, and the delay before it.
@@ -24,7 +24,7 @@ impl Cursor {
         Self { index: None, delay: Duration::ZERO, first_backoff: backoff, backoff, has_failed: false }
     }
 
-    /// `None`: the next query must not block.
+    /// The index to wait on; `None` if the next query must not block.
     pub const fn index(&self) -> Option<u64> {
         self.index
     }

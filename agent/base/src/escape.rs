@@ -8,7 +8,7 @@ pub fn is_control(c: char) -> bool {
     c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// The text on a single line.
+/// Escapes all control characters, so that the text takes a single line.
 pub fn line(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {
@@ -24,7 +24,7 @@ pub fn line(text: &str) -> String {
     escaped
 }
 
-/// The text with its line breaks.
+/// Escapes control characters, except line breaks.
 pub fn lines(text: &str) -> String {
     text.replace("\r\n", "\n").split('\n').map(line).collect::<Vec<_>>().join("\n")
 }

@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-/// Accepted, or refused with this reason.
+/// The result of a fuzz target: the input was accepted, or refused with this reason.
 pub type Verdict = Result<(), String>;
 
 /// Inputs written by the real encoders, by name. Each must be accepted.

@@ -16,7 +16,7 @@ pub struct Sample {
     pub sum: f64,
     /// The sum of the values' squares.
     pub squares: f64,
-    /// Meaningless while `count` is 0, as is `max`.
+    /// The smallest value. Like `max`, it is meaningless while `count` is 0.
     pub min: f64,
     pub max: f64,
 }
@@ -114,7 +114,7 @@ pub struct Report {
     pub gauges: Vec<Row<f64>>,
     pub counters: Vec<Row<Sample>>,
     pub samples: Vec<Row<Sample>>,
-    /// Filled only in the report of all metrics since the start.
+    /// The histograms. Only the report of all metrics since the start has them.
     pub histograms: Vec<Row<Histogram>>,
 }
 
@@ -140,7 +140,7 @@ pub struct Counts {
 pub struct Telemetry {
     /// `metrics_prefix`.
     pub prefix: String,
-    /// Part of the names of gauges; empty with `disable_hostname`.
+    /// The host name that is inserted into the names of gauges; empty with `disable_hostname`.
     pub hostname: String,
     /// Whether the Prometheus format is served (`prometheus_retention_time` is not 0).
     pub prometheus: bool,

@@ -2,7 +2,7 @@
 
 /// The nearest known word, if it is near enough: at most two typos, or one per four letters.
 pub fn nearest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    // The cost grows with the length.
+    // Compare only the start of a long word, since the cost grows with the length.
     let start: String = word.chars().take(128).collect();
     let (distance, best) = known.into_iter().map(|known| (strsim::osa_distance(&start, known), known)).min()?;
     (distance <= 2.max(word.chars().count() / 4) && distance < word.chars().count()).then_some(best)

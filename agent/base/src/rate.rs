@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// Each request adds one interval to a backlog, which shrinks as time passes.
+/// A leaky bucket: each request adds one interval to a backlog, which shrinks as time passes.
 #[derive(Debug, Default)]
 pub struct LeakyBucket {
     /// The `Instant` at which the backlog ends.
@@ -20,7 +20,7 @@ impl LeakyBucket {
         self.empty_at.try_update(Relaxed, Relaxed, extend).ok().map(backlog)
     }
 
-    /// Takes a request back.
+    /// Removes a request that `add` has counted.
     pub fn refund(&mut self, interval: Duration) {
         let empty_at = self.empty_at.get_mut();
         *empty_at = (Instant(*empty_at) - interval).0;

@@ -1,10 +1,10 @@
-//! A lock on a file that ends with its value.
+//! A file lock that is released on drop.
 
 use std::fs::{File, TryLockError};
 use std::ops::Deref;
 
-/// A locked file. Closing it would not release the lock while a child that is being started has a copy of its
-/// descriptor, so dropping it unlocks it first.
+/// A locked file, explicitly unlocked on drop. Closing alone would not release the lock while a child process that is
+/// being started has a copy of the descriptor.
 #[derive(Debug)]
 pub struct LockedFile(File);
 

@@ -1,4 +1,4 @@
-//! What depends on the operating system and is needed by several crates: private and locked files, durable directories, error texts.
+//! OS-specific helpers that several crates need: private and locked files, durable directories, error texts.
 
 mod lock;
 #[cfg_attr(unix, path = "unix.rs")]

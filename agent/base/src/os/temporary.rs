@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-/// A private file that is removed with this value, unless it was renamed. It might take up the last free space.
+/// A private file that is removed on drop unless it was renamed, so that a failed write does not keep using disk space.
 #[derive(Debug)]
 pub struct TemporaryFile {
     path: PathBuf,
@@ -14,13 +14,13 @@ pub struct TemporaryFile {
 
 impl TemporaryFile {
     pub fn create(path: PathBuf) -> io::Result<(Self, File)> {
-        // A leftover may be a link, or readable by others.
+        // Remove any leftover file first: it may be a link, or readable by others.
         let _ = fs::remove_file(&path);
         let file = private_file_options().read(true).write(true).create_new(true).open(&path)?;
         Ok((Self { path, is_renamed: false }, file))
     }
 
-    /// Creates it with this content, and syncs it.
+    /// Creates the file with this content, and syncs it.
     pub fn write(path: PathBuf, content: &[u8]) -> io::Result<Self> {
         let (temporary, mut file) = Self::create(path)?;
         file.write_all(content)?;
@@ -32,7 +32,7 @@ impl TemporaryFile {
         &self.path
     }
 
-    /// The directory is not synced.
+    /// Renames the file to `target`, and so keeps it. The directory is not synced.
     pub fn rename(mut self, target: &Path) -> io::Result<()> {
         fs::rename(&self.path, target)?;
         self.is_renamed = true;

@@ -31,11 +31,11 @@ macro_rules! setters {
 impl FileOptions {
     setters!(read, write, append, truncate, create, create_new);
 
-    /// A private file is always created if it is missing.
+    /// Opens the file. A private file is always created if it is missing.
     pub fn open(&self, path: impl AsRef<Path>) -> io::Result<File> {
         let path = path.as_ref();
         let mut options = self.options.clone();
-        // Without sharing, no other process can open the file while it has its directory's permissions.
+        // Create the file unshared, so that no other process can open it before its inherited permissions are replaced.
         if self.is_private
             && let Ok(new) = OpenOptions::new().write(true).create_new(true).share_mode(0).open(path)
         {
@@ -69,7 +69,7 @@ pub fn create_private_dir_all(path: &Path) -> io::Result<()> {
     create_private_dir(path).or_else(|error| if path.is_dir() { Ok(()) } else { Err(error) })
 }
 
-/// `inheritance` has the flags of each entry, in the language of security descriptors (SDDL).
+/// Restricts a path to this user, the administrators and the system. `inheritance`: each entry's flags, in SDDL.
 fn restrict(path: &Path, inheritance: &str) -> io::Result<()> {
     let user = current_process_sid()?.to_string();
     let entries = ["SY", "BA", &user].map(|trustee| format!("(A;{inheritance};FA;;;{trustee})"));
@@ -78,14 +78,14 @@ fn restrict(path: &Path, inheritance: &str) -> io::Result<()> {
     SetNamedSecurityInfo(path, SeObjectType::SE_FILE_OBJECT, parts, None, None, descriptor.dacl(), None)
 }
 
-/// A sync needs write access.
+/// Opens a directory for writing, which a sync requires.
 pub(super) fn open_directory(path: &Path) -> io::Result<File> {
     OpenOptions::new().write(true).custom_flags(FILE_FLAG_BACKUP_SEMANTICS).open(path)
 }
 
 pub(super) fn sync(directory: &File) -> io::Result<()> {
     match directory.sync_all() {
-        // Network shares have no such operation.
+        // Network shares cannot sync a directory.
         Err(error) if error.raw_os_error() == Some(ERROR_INVALID_FUNCTION) => Ok(()),
         result => result,
     }
