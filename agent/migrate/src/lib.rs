@@ -13,5 +13,5 @@ mod repair;
 pub mod report;
 pub mod snapshot;
 
-/// The service that servers register for themselves. It does not move.
+/// The service that servers register for themselves. It is not migrated.
 pub const SERVERS_SERVICE: &str = lictor_catalog::model::SERVERS_SERVICE;

@@ -1,4 +1,4 @@
-//! Decides when a machine has moved, which is the operator's signal to move the next.
+//! Decides when a machine has finished moving to lictor, which is the operator's signal to move the next.
 
 use super::plan::{ClusterState, Plan};
 use lictor_base::time::Instant;
@@ -7,12 +7,12 @@ use lictor_catalog::{Check, Status, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// An agent registers its services shortly after its node.
+/// How long a mirror must stay complete, since an agent registers its services shortly after its node.
 const SETTLING_TIME: Duration = Duration::from_secs(2);
-/// How long instances and first results are awaited. An instance may be gone on purpose, and a check that fails without
-/// an output looks like one that has not run.
+/// Maximum wait for a moved machine's instances and first check results. An instance may be gone on purpose, and a
+/// check that fails without an output looks like one that has not run.
 const START_MAX: Duration = Duration::from_secs(30);
-/// How long a machine is a problem if its instances are missing or refused.
+/// How long a moved machine is reported as a problem while its instances are missing or refused.
 const PROBLEM_MAX: Duration = Duration::from_secs(600);
 
 #[derive(Default)]
@@ -25,15 +25,15 @@ pub(super) struct Arrivals {
 
 #[derive(Clone, Copy)]
 struct Arrival {
-    /// How many instances it had in Consul.
+    /// How many instances the machine had in Consul.
     instances: usize,
-    /// When it last had no mirror, and when that was last incomplete.
+    /// When the machine last had no mirror in Consul. `incomplete` is when that mirror was last incomplete.
     missing: Instant,
     incomplete: Instant,
 }
 
 impl Arrivals {
-    /// Lists lictor's machines as moving from a pass that finds no mirror until their mirrors have settled.
+    /// Marks lictor's machines as still moving, from when Consul has no mirror of them until the mirror has settled.
     pub(super) fn separate(&mut self, plan: &mut Plan, consul: &ClusterState, lictor: &Store, now: Instant) {
         let written: BTreeSet<&str> = plan.actions.iter().map(|(_, name, _)| &**name).collect();
         let former = std::mem::take(&mut self.moving);

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Rows in one log entry. A row has at most 512 KiB.
+/// Maximum number of rows in one log entry. A row has at most 512 KiB.
 const BATCH_SIZE: usize = 32;
 /// The retry interval for a list that this release of Consul does not have, or has disabled.
 const RARE_INTERVAL: Duration = Duration::from_secs(60);
@@ -77,7 +77,7 @@ pub(super) async fn run<H: Host>(context: &Context<'_, H>) {
     join(join_all(List::all(context.host).into_iter().map(follow)), compare_roots(context)).await;
 }
 
-/// Consul does not give out the key of a new root, so only a restore brings it.
+/// Reports when Consul has another CA root. Its API does not reveal the root's key, so only a restore can copy that.
 async fn compare_roots<H: Host>(context: &Context<'_, H>) {
     const DIFFERENT: &str = "Consul has another CA root: restore a new snapshot before you move a machine or rotate \
                              again, or proxies of both sides will refuse each other";
@@ -117,7 +117,7 @@ struct ListCopier<'a, H> {
     context: &'a Context<'a, H>,
     list: List,
     index: u64,
-    /// What a list leaves out, by the row's ID and index: the rules of a policy, and in older releases the secret of a token.
+    /// Cached fields that lists omit, by row ID and index: a policy's rules, and in old releases a token's secret.
     details: BTreeMap<(String, Option<u64>), Value>,
 }
 
@@ -138,7 +138,7 @@ impl<H: Host> ListCopier<'_, H> {
         }
     }
 
-    /// Returns why rows are not copied.
+    /// Copies the list once. Returns a message for each row that could not be copied.
     async fn copy(&mut self) -> Result<Vec<String>, BridgeError> {
         let context = self.context;
         let Some((kind, mut rows, index)) = self.list.read(context, self.index).await? else {
@@ -194,7 +194,7 @@ impl<H: Host> ListCopier<'_, H> {
         let mut used = BTreeMap::new();
         for row in rows.iter_mut().filter(|row| row.is_object() && row[field].is_null()) {
             let key = (row[id].as_str().unwrap_or_default().to_owned(), row["ModifyIndex"].as_u64());
-            // The secret of a token never changes.
+            // A token's secret never changes, so reuse that of the copy which this cluster already has.
             let created_ms = row["CreateTime"].as_str().and_then(read_rfc3339);
             let token =
                 key.0.parse().ok().and_then(|id| own.token(id)).filter(|token| Some(token.created_ms) == created_ms);
@@ -214,7 +214,7 @@ impl<H: Host> ListCopier<'_, H> {
     }
 }
 
-/// The keys to remove, and then the rows to write.
+/// The changes that turn `own` into `wanted`: removals first, then writes. Keys for which `is_kept` holds are skipped.
 fn differences<K: Clone + Ord + ToString, V: PartialEq>(
     wanted: BTreeMap<K, V>,
     own: &BTreeMap<K, V>,
@@ -263,7 +263,7 @@ fn acl_changes(
         };
         BTreeMap::from_iter(rows.into_iter().map(|(id, row)| (id, row.at(Index(0), Index(0)))))
     };
-    // Without a policy that denies, a token would have too many permissions.
+    // A row needs all its policies and roles here: without one that denies, a token would have too many permissions.
     let is_linked = |Grants { policies, roles, .. }: &Grants| {
         policies.iter().all(|id| own.policy(*id).is_some()) && roles.iter().all(|id| own.role(*id).is_some())
     };

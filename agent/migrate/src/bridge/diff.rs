@@ -1,4 +1,4 @@
-//! The writes that make a node equal to its original.
+//! Computes the writes that make a mirrored node equal to its original in the other cluster.
 
 use super::plan::Cluster;
 use crate::SERVERS_SERVICE;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// A tagged address that each cluster assigns by itself.
 const VIRTUAL_ADDRESS: &str = "consul-virtual";
 
-/// What a node should have.
+/// The rows that a node should have.
 pub(super) struct Rows {
     node: Node,
     services: Vec<Arc<Service>>,
@@ -40,7 +40,7 @@ impl Rows {
     pub(super) fn mirror(store: &Store, node: &Node, is_alive: bool) -> Self {
         let mut rows = Self::renamed(store, node, SERF_HEALTH, MIRROR);
         rows.node.meta.insert(MIRROR.to_owned(), "true".to_owned());
-        // Consul can take a minute to give that check to an agent that has returned.
+        // Add the liveness check for a live agent: Consul can take a minute to restore `serfHealth`.
         if is_alive && store.check(&node.name, SERF_HEALTH).is_none() {
             let id = CheckId::from(MIRROR);
             let name = "Serf Health Status".to_owned();
@@ -62,7 +62,8 @@ impl Rows {
         rows
     }
 
-    /// An instance comes with its checks and those of its node, so it never passes without them. Removals come last.
+    /// The writes that give `target` these rows. An instance comes with its checks and those of its node, so that it
+    /// never passes without them. Removals come last.
     pub(super) fn writes(&self, target: &Store, cluster: Cluster) -> Vec<Command> {
         let Self { node, services, checks } = self;
         let mut by_service: BTreeMap<_, Vec<_>> = BTreeMap::new();
@@ -118,7 +119,7 @@ pub(super) fn removal(node: &Node) -> Vec<Command> {
     vec![Command::Deregister(Deregister::Node(node.name.clone()))]
 }
 
-/// Removes what marks a node as a mirror. Its check stays until the cluster has added its own.
+/// The writes that turn a mirror into an ordinary node. The mirror's check stays until the node has `serfHealth`.
 pub(super) fn unmarking(store: &Store, node: &Node) -> Vec<Command> {
     let mut writes = Vec::new();
     if node.is_mirror() {
@@ -137,7 +138,7 @@ fn is_same_node(wanted: &Node, stored: &Node) -> bool {
         == (stored.id, &stored.address, &stored.tagged_addresses, &stored.meta)
 }
 
-/// An output is copied only with a new status. lictor needs the definitions of external checks after the move.
+/// Whether a mirrored check is current. Outputs are ignored. Definitions count only in lictor, which needs them later.
 fn is_same_check(wanted: &Check, stored: &Check, cluster: Cluster) -> bool {
     (wanted.status, &wanted.name, &wanted.notes, wanted.service_id.folded())
         == (stored.status, &stored.name, &stored.notes, stored.service_id.folded())

@@ -1,4 +1,4 @@
-//! What follows a finished or a stopped move.
+//! The bridge's work after a move from Consul has finished or was stopped.
 
 use super::diff::{Rows, removal, unmarking};
 use super::finish::{RENEWAL_INTERVAL, renew_sessions};
@@ -17,7 +17,7 @@ pub(super) async fn watch<H: Host>(context: &Context<'_, H>, index: Index) -> Re
     let lictor = read_lictor(context).await?;
     let (found, _) = join(later_use::find(context, &lictor, index), renew_sessions(context, index)).await;
     match found {
-        // The operator is expected to stop Consul.
+        // Not a problem: the operator is expected to stop Consul after the move.
         Err(ConsulError::Unreachable(_) | ConsulError::Status(500, ..)) => {}
         found => context.report("later use", found.map_err(Into::into)),
     }
@@ -49,7 +49,7 @@ pub(super) async fn stop<H: Host>(context: &Context<'_, H>) -> Result<(), Bridge
         let side = ClusterState { members: read_members(context).await?, ..read_catalog(context, 0).await?.0 };
         for_mirrors(context, Cluster::Consul, &side, removal).await
     };
-    // Consul may be gone for good.
+    // Continue after a failure in Consul, which may be gone for good.
     if let Err(error) = in_consul.await {
         tracing::warn!("the mirrors in Consul were not removed: {error}");
         context.state.findings().last_error =
@@ -60,7 +60,7 @@ pub(super) async fn stop<H: Host>(context: &Context<'_, H>) -> Result<(), Bridge
     context.write_in_phase(BridgeCommand::Set(phase, String::new().into())).await
 }
 
-/// Applies `writes` to each mirror, except those that a live member has taken over, which lose only their marks.
+/// Applies `writes` to each mirrored node. A node that a live member has taken over only stops being a mirror.
 async fn for_mirrors<H: Host>(
     context: &Context<'_, H>,
     cluster: Cluster,

@@ -20,13 +20,13 @@ use std::time::Duration;
 
 /// How long the requests that are under way get to complete.
 const DRAIN_TIME: Duration = Duration::from_secs(1);
-/// Clients' requests are held for up to this long.
+/// Maximum time for the snapshot of Consul. Clients' requests are held meanwhile.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
-/// How many of the keys that were last released are tested for a lock-delay, and how many in one transaction.
+/// How many of the most recently released keys are tested for a lock delay, in total and per transaction.
 const FORMER_LOCKS_MAX: usize = 8192;
 const OPERATIONS_MAX: usize = 64;
 const NAMES_MAX: usize = 10;
-/// Less than the shortest TTL of a session.
+/// The interval at which sessions are renewed in Consul. It is below the shortest session TTL.
 pub(super) const RENEWAL_INTERVAL: Duration = Duration::from_secs(4);
 const RENEWALS_MAX: usize = 32;
 
@@ -60,7 +60,7 @@ pub(super) async fn hold<H: Host>(context: &Context<'_, H>) -> Result<(), Bridge
     context.write(context.bridge.enter(Phase::Importing)).await
 }
 
-/// After a failure, the bridge runs again.
+/// Imports Consul's remaining data to finish the move. After a failure, the bridge returns to its running phase.
 pub(super) async fn import<H: Host>(context: &Context<'_, H>) -> Result<(), BridgeError> {
     // Clients' own renewals are held during the import, so the bridge renews their sessions.
     let renewals = async {
@@ -90,7 +90,7 @@ async fn try_import<H: Host>(context: &Context<'_, H>) -> Result<(), BridgeError
     let count = stage(*host, id, &store, Submitter::Leader).await;
     let count = count.map_err(|reply| BridgeError::Refused(String::from_utf8_lossy(&reply.body).into_owned()))?;
 
-    // This brings the last external nodes, and finds an agent that has returned meanwhile.
+    // Mirror once more, to copy the last external nodes and to detect a Consul agent that has returned meanwhile.
     Mirror::default().reconcile(context, &mut read_catalog(context, 0).await?.0).await?;
     let blockers = context.state.findings().blockers.take().ok_or(BridgeError::Outdated)?;
     if !blockers.is_empty() {
@@ -133,7 +133,7 @@ async fn delayed_keys<H: Host>(
     Ok(delayed)
 }
 
-/// Keeps Consul's copies of the imported locks held, so that a program that still uses it cannot take them there.
+/// Renews the imported sessions in Consul, so that a program that still uses Consul cannot take their locks there.
 pub(super) async fn renew_sessions<H: Host>(
     Context { consul, .. }: &Context<'_, H>,
     index: Index,

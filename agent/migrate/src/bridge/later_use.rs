@@ -27,10 +27,10 @@ const ACL_LISTS: [(&str, &str); 4] = [
     ("auth methods", "acl/auth-methods"),
     ("binding rules", "acl/binding-rules"),
 ];
-/// How far the dates of both clusters may differ.
+/// Maximum assumed difference between the clocks of the two clusters.
 const CLOCK_SKEW_MS: u64 = 5 * 60 * 1000;
 
-/// `index`: Consul's, when its data was imported.
+/// Describes what was written to Consul after `index`, its index at the time of the import.
 pub(super) async fn find<H: Host>(
     context: &Context<'_, H>,
     lictor: &ClusterState,
@@ -44,10 +44,10 @@ pub(super) async fn find<H: Host>(
 
     let (rows, _) = context.consul.list("catalog/nodes", 0).await?;
     let changed = rows.iter().filter(|row| is_later(&row["ModifyIndex"], index)).filter_map(|row| row["Node"].as_str());
-    // The leader of Consul writes the nodes of members.
+    // Ignore the node rows of gossip members, which Consul's leader writes by itself.
     let mut nodes: BTreeSet<_> = changed.filter(|name| !consul.members.contains_key(&*folded(name))).collect();
     nodes.extend(consul.store.nodes().filter(|node| has_new_rows(node, &consul, index)).map(|node| &*node.name));
-    // A new token raises the first, and a restore the second.
+    // When the move finished. A new token raises the bridge's index, and a restore raises the restore index.
     let finished = context.bridge.index().min(lictor.store.restore_index());
     nodes.extend(
         lictor.store.nodes().filter(|node| has_lost_rows(node, &consul, lictor, finished)).map(|node| &*node.name),
@@ -107,7 +107,7 @@ async fn changed_tables<H: Host>(context: &Context<'_, H>, index: Index) -> Resu
     Ok(names.into_iter().map(str::to_owned).collect())
 }
 
-/// Judged by the rows, since the list's index also rises when tokens expire.
+/// Whether tokens in Consul were written or deleted after `index`. The list's index is no use: expiry raises it too.
 async fn has_changed_tokens<H: Host>(
     context: &Context<'_, H>,
     lictor: &ClusterState,
@@ -124,7 +124,7 @@ async fn has_changed_tokens<H: Host>(
 /// Whether a service or check on a node of Consul was written after `index`.
 fn has_new_rows(node: &Node, consul: &ClusterState, index: Index) -> bool {
     let name = &node.name;
-    // An agent writes the results of the checks that it runs.
+    // Count only the creation of a check that an agent runs, since the agent keeps writing its results.
     let has_agent = consul.members.contains_key(&name.folded());
     let written =
         |check: &Check| if has_agent && check.kind != "ttl" { check.create_index } else { check.modify_index };
@@ -139,7 +139,7 @@ fn has_lost_rows(node: &Node, consul: &ClusterState, lictor: &ClusterState, fini
         return false;
     }
     match consul.store.node(name) {
-        // The node of an agent goes when that leaves.
+        // A missing node counts only if it is external: an agent's node is removed when the agent leaves.
         None => lictor.store.check(name, SERF_HEALTH).is_none(),
         Some(node) if node.is_mirror() || consul.unreadable.contains_key(&name.folded()) => false,
         Some(_) => {

@@ -1,4 +1,4 @@
-//! Reads both catalogs, and carries out the plan.
+//! Mirrors nodes between Consul and lictor: reads both catalogs, and carries out the planned writes.
 
 use super::arrivals::Arrivals;
 use super::diff::request;
@@ -21,14 +21,14 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Every node with its services and checks, at one index.
+/// The Consul endpoint that returns every node with its services and checks, at one index.
 const DUMP: &str = "internal/ui/nodes";
-/// The most and the least time between two comparisons. Members have no blocking query.
+/// Maximum and minimum time between two comparisons. The members must be polled, as they have no blocking query.
 const INTERVAL_MAX: Duration = Duration::from_secs(1);
 const INTERVAL_MIN: Duration = Duration::from_millis(300);
 /// How long before its end an expiring token is a problem.
 const EXPIRY_WARNING_MS: u64 = 10 * 60 * 1000;
-/// Nodes that are written at once.
+/// Maximum number of nodes that are written concurrently.
 const CONCURRENCY: usize = 16;
 
 /// Consul's catalog, without its members, and its index.
@@ -59,7 +59,7 @@ pub(super) async fn read_members<H: Host>(context: &Context<'_, H>) -> Result<BT
     members.map(by_name).ok_or_else(|| ConsulError::Malformed("agent/members".to_owned()))
 }
 
-/// A live member takes precedence over a former one of its name.
+/// Indexes members by name. A live member takes precedence over a former one of the same name.
 fn by_name(mut members: Vec<Member>) -> BTreeMap<Arc<str>, Member> {
     members.sort_by_key(|member| member.is_alive);
     members.into_iter().map(|member| (folded(&member.name).into(), member)).collect()
@@ -104,7 +104,7 @@ pub(super) struct Mirror {
 }
 
 impl Mirror {
-    /// Returns after a write to Consul, whose catalog must then be read anew.
+    /// Reconciles after each change. Returns after a write to Consul, whose catalog must then be read again.
     async fn watch<H: Host>(&mut self, context: &Context<'_, H>) -> Result<(), BridgeError> {
         let host = context.host;
         let (mut consul, index) = read_catalog(context, 0).await?;
@@ -121,7 +121,7 @@ impl Mirror {
         Ok(())
     }
 
-    /// One comparison. Returns whether it has written to Consul.
+    /// Compares the catalogs once, and writes the differences. Returns whether it has written to Consul.
     pub(super) async fn reconcile<H: Host>(
         &mut self,
         context: &Context<'_, H>,
@@ -134,7 +134,7 @@ impl Mirror {
 
         let is_confirmed = std::mem::take(&mut context.state.findings().is_confirmed);
         let mut plan = context.consul.compute(|| self.planner.plan(consul, &lictor, started, is_confirmed));
-        // A write after the snapshot would be reported as a later use of Consul.
+        // Write to Consul only in the running phase: a write after the final snapshot would be reported as later use.
         plan.actions.retain(|(cluster, ..)| *cluster == Cluster::Lictor || context.bridge.phase() == Phase::Running);
 
         let former = std::mem::take(&mut self.accepted);
@@ -178,7 +178,7 @@ impl Mirror {
     }
 }
 
-/// Only for the registration of a service that Consul has.
+/// A hash of a write and of the rows that it replaces; `None` unless it registers a service that Consul already has.
 fn digest(write: &Command, consul: &Store) -> Option<u64> {
     let Command::Register(register) = write else { return None };
     let node = &register.node.name;
@@ -229,7 +229,7 @@ async fn act<H: Host>(
         }
         (_, Action::Write(writes)) => {
             for write in writes {
-                // The check that replaces this one may be the write that was refused.
+                // After an error, skip the removal of checks: the refused write may have been their replacement.
                 if error.is_some() && matches!(write, Command::Deregister(Deregister::Check(..))) {
                     continue;
                 }

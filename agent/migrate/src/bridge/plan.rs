@@ -1,4 +1,4 @@
-//! Decides which side owns each node, and what must be written to the other side.
+//! Decides which cluster owns each node, and what must be written to its mirror in the other cluster.
 
 use super::diff::{Rows, removal, unmarking};
 use super::servers;
@@ -11,13 +11,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long rows stay without an original while their agent may be about to register, as it does after a restore.
+/// How long mirrored rows are kept without an original while their agent may be about to register, as after a restore.
 const REGISTRATION_DELAY: Duration = Duration::from_secs(30);
-/// An agent can register before the leader's gossip knows it, so its rows are not replaced at once.
+/// How long a node's rows are left alone until gossip learns of its agent, which can register before that.
 const GOSSIP_DELAY: Duration = Duration::from_secs(3);
-/// Longer than gossip takes to miss an agent that was killed.
+/// How long a node may have a live agent in both clusters. This is longer than gossip takes to detect a killed agent.
 const OVERLAP_MAX: Duration = Duration::from_secs(60);
-/// A loss on fewer nodes needs no confirmation.
+/// Minimum number of nodes that must lose instances before the removal needs the operator's confirmation.
 const MASS_LOSS_NODES: usize = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,7 +51,7 @@ impl ClusterState {
         self.members.get(name).is_some_and(|member| member.is_alive)
     }
 
-    /// Evidence that the absence of a node's rows is no loss of data.
+    /// Whether the node's agent has left or failed. If so, the absence of its rows is not a loss of data.
     fn has_former_member(&self, name: &str) -> bool {
         self.members.get(name).is_some_and(|member| !member.is_alive)
     }
@@ -73,13 +73,13 @@ pub(super) enum Action {
     /// Removes a former agent from gossip. While it is listed there, its cluster would remove the mirror or make it
     /// critical.
     Prune(String),
-    /// In order.
+    /// Executes these writes in order.
     Write(Vec<Command>),
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Plan {
-    /// By the name of their node. They are independent of each other.
+    /// The actions, each with its cluster and node name. They are independent of each other.
     pub(super) actions: Vec<(Cluster, Arc<str>, Action)>,
     pub(super) machines: Machines,
     pub(super) problems: Vec<String>,
@@ -105,7 +105,7 @@ enum Wait {
     Gossip,
     /// The node waits for one of its two live agents to stop.
     OneSide,
-    /// The node waits for its agent to remove the marks of the mirror that the agent has taken over.
+    /// The node waits for the agent that has taken over its mirror to remove the mirror's marks.
     Takeover,
 }
 
@@ -154,7 +154,7 @@ impl Planner {
                 continue;
             }
 
-            // Unlike a restored node, one of a lictor agent is in its gossip, or has been mirrored.
+            // Unlike a restored node, a lictor agent's node is in lictor's gossip, or has been mirrored to Consul.
             let is_known =
                 lictor.members.contains_key(&name) || consul.store.node(&name).is_some_and(|node| node.is_mirror());
             // Whether Consul owns the node, and whether lictor does.
@@ -212,12 +212,12 @@ impl Planner {
         cluster: Cluster,
     ) -> Result<Option<Action>, MirrorError> {
         let Some(node) = owner.store.node(name) else { return Ok(self.orphan(name, owner, target)) };
-        // Its new agent has not registered yet.
+        // The owner still has only a mirror: the node's new agent has not registered yet.
         if node.is_mirror() {
             return Ok(None);
         }
 
-        // The catalog would rename that node.
+        // Look for another node with this ID in the target: registering the mirror would rename it.
         let same_id = node
             .id
             .and_then(|id| target.store.node_by_id(id))
@@ -235,13 +235,13 @@ impl Planner {
             return Ok(None);
         }
 
-        // A server has the ID of the one whose files it was given.
+        // Drop a conflicting ID: a server that was given another's files has that server's node ID.
         let node = &Node { id: if same_id.is_some() { None } else { node.id }, ..Node::clone(node) };
         let writes = Rows::mirror(&owner.store, node, owner.has_live_member(name)).writes(&target.store, cluster);
         Ok((!writes.is_empty()).then_some(Action::Write(writes)))
     }
 
-    /// An agent without a token cannot change the node that it has taken over.
+    /// Removes the mirror marks from a node that an agent has taken over, since an agent without a token cannot do so.
     fn unmark(&mut self, name: &Arc<str>, owner: &ClusterState) -> Option<Action> {
         let node = owner.store.node(name)?;
         let writes = unmarking(&owner.store, node);
@@ -254,7 +254,7 @@ impl Planner {
     fn orphan(&mut self, name: &Arc<str>, source: &ClusterState, target: &ClusterState) -> Option<Action> {
         let node = target.store.node(name)?;
         let has_agent = target.store.check(name, SERF_HEALTH).is_some();
-        // Its own cluster looks after the node of an agent, unless a restore has brought it.
+        // Leave an agent's node to its own cluster, unless the node came from a restore.
         if has_agent && (target.members.contains_key(name) || !source.has_former_member(name)) {
             return None;
         }
@@ -263,8 +263,8 @@ impl Planner {
     }
 }
 
-/// Holds back the removal of most mirrored instances until it is confirmed, unless gossip explains it. A source that has
-/// lost its data looks like one whose services have all ended.
+/// If the plan removes most mirrored instances and gossip does not explain that, withholds the removals until the
+/// operator confirms them. A source that has lost its data looks like one whose services have all ended.
 fn withhold_mass_loss(plan: &mut Plan, source: &ClusterState, target: &Store, cluster: Cluster) {
     let usable = |node: &str| {
         let is_critical = target.check(node, MIRROR).is_some_and(|check| check.status == Status::Critical);

@@ -1,4 +1,4 @@
-//! A node name that a server of each cluster has. Both agents write its rows, so they cannot be mirrored.
+//! Handles a node name that a server of each cluster has. Both agents write its rows, so they cannot be mirrored.
 
 use super::finish::names;
 use crate::SERVERS_SERVICE;
@@ -6,9 +6,9 @@ use lictor_catalog::model::SERF_HEALTH;
 use lictor_catalog::{Status, Store};
 use std::collections::BTreeSet;
 
-/// Names the services that the two clusters serve differently, or will.
+/// A warning that names the services on this node that the two clusters serve differently, or soon will.
 pub(super) fn conflict(node: &str, consul: &Store, lictor: &Store) -> Option<String> {
-    // `None` if it is missing, or has a TTL check: its program renews that in only one cluster.
+    // The instance as served; `None` if it is missing, or has a TTL check, which is renewed in only one cluster.
     let served = |store: &Store, id: &str| {
         let service = store.service(node, id)?;
         let checks = store.checks_of(node).filter(|check| check.id.as_str() != SERF_HEALTH);
