@@ -2,7 +2,7 @@
 
 use super::effect::Effect;
 use super::state::{Key, Local, LocalCheck};
-use super::validate::second_of;
+use super::validate::values_of_key;
 use crate::checks::{CheckSpec, Kind, alias};
 use lictor_base::time::Instant;
 use lictor_catalog::Status;
@@ -36,7 +36,7 @@ impl Local {
             let due: Vec<Key> = if stale_alias_targets.contains("") {
                 self.aliases.iter().map(|(_, check)| Key::clone(check)).collect()
             } else {
-                stale_alias_targets.iter().flat_map(|target| second_of(&self.aliases, target)).cloned().collect()
+                stale_alias_targets.iter().flat_map(|target| values_of_key(&self.aliases, target)).cloned().collect()
             };
             for check in due {
                 if let Some((status, output)) = self.alias_status(&check) {

@@ -99,7 +99,7 @@ impl Local {
         let requested = self.requested_state(&spec, replace_checks);
         self.put_service(now, spec, replace_checks, Origin::Api, effects);
         if let Some(state) = requested {
-            self.state_tags(state);
+            self.apply_tag_state(state);
         }
     }
 

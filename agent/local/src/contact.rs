@@ -54,7 +54,7 @@ struct PortTest {
     /// The result for UDP, which is tested while the instance fails and the port has always refused TCP.
     udp: Option<Contact>,
     /// Whether the last port test has failed while the instance was passing.
-    is_contradicted: bool,
+    has_failed_while_passing: bool,
     /// Whether the instance has passed again after that failed test, so it probably listens on another address.
     is_misleading: bool,
 }
@@ -109,18 +109,18 @@ impl Local {
         let is_failing = self.is_failing(&service);
         let Some(test) = self.contacts.tests.get_mut(&service) else { return };
         test.has_responded |= contact == Contact::Responds;
-        test.is_contradicted = contact != Contact::Responds && !is_failing;
+        test.has_failed_while_passing = contact != Contact::Responds && !is_failing;
         test.is_misleading &= contact != Contact::Responds;
         self.contacts.stale.extend(test.last.update(contact).then_some(service));
     }
 
     /// After a check's result: distrusts the instance's port test if that has failed although the instance passes.
-    pub(super) fn note_report(&mut self, check: &Key) {
+    pub(super) fn verify_port_test(&mut self, check: &Key) {
         let service = self.service_of_check(check).filter(|service| self.contacts.tests.contains_key(service));
         if let Some(service) = service.filter(|service| !self.is_failing(service))
             && let Some(test) = self.contacts.tests.get_mut(&service)
         {
-            test.is_misleading |= test.is_contradicted;
+            test.is_misleading |= test.has_failed_while_passing;
         }
     }
 

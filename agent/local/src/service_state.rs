@@ -115,7 +115,7 @@ impl Local {
     }
 
     /// Applies the result of [`Local::requested_state`] to the service, once that is registered.
-    pub(super) fn state_tags(&mut self, state: ServiceState) {
+    pub(super) fn apply_tag_state(&mut self, state: ServiceState) {
         if let Some(entry) = self.services.get_mut(&state.key) {
             entry.defined = state.defined;
             self.set_tags(&state.key, state.tags);
@@ -147,7 +147,7 @@ impl Local {
 
     /// Restores the defined tags of services that were registered again but are missing from the catalog. Called at the
     /// first read of the catalog: a program may have repeated its registration before the agent knew of the loss.
-    pub(super) fn state_repeated_tags(&mut self, is_listed: impl Fn(&Key) -> bool) {
+    pub(super) fn restore_defined_tags(&mut self, is_listed: impl Fn(&Key) -> bool) {
         let repeated = self
             .services
             .iter()
@@ -155,7 +155,7 @@ impl Local {
         let states =
             repeated.filter_map(|(key, entry)| Some(self.pending_state(Arc::clone(key), entry.defined.clone()?.tags)));
         for state in Vec::from_iter(states) {
-            self.state_tags(state);
+            self.apply_tag_state(state);
         }
     }
 

@@ -327,7 +327,7 @@ impl Local {
                 (Some(status), _) => {
                     let (status, output) = self.damp_flapping(now, &key, status, output);
                     self.set_status(now, &key, status, output, effects);
-                    self.note_report(&key);
+                    self.verify_port_test(&key);
                 }
                 // The probe could not be made: only the output changes.
                 (None, Some(last)) => self.set_status(now, &key, last, output, effects),
@@ -438,7 +438,7 @@ impl Local {
         let (status, output) = self.damp_flapping(now, &key, status, output);
         self.scheduler.beat(now, &key);
         self.set_status(now, &key, status, output, effects);
-        self.note_report(&key);
+        self.verify_port_test(&key);
         if before == status {
             // The status is the same, but the deadline has moved.
             self.persist_status(&key, effects);

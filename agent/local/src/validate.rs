@@ -243,12 +243,15 @@ impl Local {
 
     /// The keys of a service's checks; the empty key stands for the node.
     pub(super) fn checks_of<'a>(&'a self, service: &Key) -> impl Iterator<Item = &'a Key> + use<'a> {
-        second_of(&self.by_service, service)
+        values_of_key(&self.by_service, service)
     }
 }
 
 /// The second keys of all pairs with this first one.
-pub(super) fn second_of<'a>(pairs: &'a BTreeSet<(Key, Key)>, first: &Key) -> impl Iterator<Item = &'a Key> + use<'a> {
+pub(super) fn values_of_key<'a>(
+    pairs: &'a BTreeSet<(Key, Key)>,
+    first: &Key,
+) -> impl Iterator<Item = &'a Key> + use<'a> {
     let from = (Arc::clone(first), Key::from(""));
     let first = Arc::clone(first);
     pairs.range(from..).take_while(move |(of, _)| *of == first).map(|(_, second)| second)

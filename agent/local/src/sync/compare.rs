@@ -59,7 +59,7 @@ impl AntiEntropy {
         // Only an agent that can read its node can tell which services the catalog lacks.
         if remote.node.is_some() {
             if !std::mem::replace(&mut self.has_seen_node, true) {
-                local.state_repeated_tags(|key| remote.services.contains_key(key));
+                local.restore_defined_tags(|key| remote.services.contains_key(key));
             }
             if !remote.services.contains_key(key) {
                 local.drop_added_tags(key);

@@ -120,7 +120,7 @@ pub(super) fn removal(node: &Node) -> Vec<Command> {
 }
 
 /// The writes that turn a mirror into an ordinary node. The mirror's check stays until the node has `serfHealth`.
-pub(super) fn unmarking(store: &Store, node: &Node) -> Vec<Command> {
+pub(super) fn mirror_mark_removals(store: &Store, node: &Node) -> Vec<Command> {
     let mut writes = Vec::new();
     if node.is_mirror() {
         let mut node = node.clone();

@@ -1,6 +1,6 @@
 //! The bridge's work after a move from Consul has finished or was stopped.
 
-use super::diff::{Rows, removal, unmarking};
+use super::diff::{Rows, mirror_mark_removals, removal};
 use super::finish::{RENEWAL_INTERVAL, renew_sessions};
 use super::mirror::{execute, read_catalog, read_lictor, read_members};
 use super::plan::{Action, Cluster, ClusterState};
@@ -35,7 +35,7 @@ async fn adopt<H: Host>(context: &Context<'_, H>) -> Result<(), BridgeError> {
         true => removal(node),
         false => Rows::adopted(store, node).writes(store, Cluster::Lictor),
     };
-    for_mirrors(context, Cluster::Lictor, &side, writes).await
+    write_to_mirrors(context, Cluster::Lictor, &side, writes).await
 }
 
 /// Removes the mirrors, and then forgets the credentials.
@@ -43,11 +43,11 @@ pub(super) async fn stop<H: Host>(context: &Context<'_, H>) -> Result<(), Bridge
     let phase = context.bridge.phase();
     match phase {
         Phase::Closed => adopt(context).await?,
-        _ => for_mirrors(context, Cluster::Lictor, &read_lictor(context).await?, removal).await?,
+        _ => write_to_mirrors(context, Cluster::Lictor, &read_lictor(context).await?, removal).await?,
     }
     let in_consul = async {
         let side = ClusterState { members: read_members(context).await?, ..read_catalog(context, 0).await?.0 };
-        for_mirrors(context, Cluster::Consul, &side, removal).await
+        write_to_mirrors(context, Cluster::Consul, &side, removal).await
     };
     // Continue after a failure in Consul, which may be gone for good.
     if let Err(error) = in_consul.await {
@@ -61,7 +61,7 @@ pub(super) async fn stop<H: Host>(context: &Context<'_, H>) -> Result<(), Bridge
 }
 
 /// Applies `writes` to each mirrored node. A node that a live member has taken over only stops being a mirror.
-async fn for_mirrors<H: Host>(
+async fn write_to_mirrors<H: Host>(
     context: &Context<'_, H>,
     cluster: Cluster,
     side: &ClusterState,
@@ -70,7 +70,7 @@ async fn for_mirrors<H: Host>(
     let action = |node: &Node| {
         let name = node.name.folded();
         let writes = match side.has_live_member(&name) {
-            true => unmarking(&side.store, node),
+            true => mirror_mark_removals(&side.store, node),
             false if node.is_mirror() => writes(node),
             false => Vec::new(),
         };

@@ -1,6 +1,6 @@
 //! Decides which cluster owns each node, and what must be written to its mirror in the other cluster.
 
-use super::diff::{Rows, removal, unmarking};
+use super::diff::{Rows, mirror_mark_removals, removal};
 use super::servers;
 use lictor_api::http::bridge::Machines;
 use lictor_base::time::Instant;
@@ -244,7 +244,7 @@ impl Planner {
     /// Removes the mirror marks from a node that an agent has taken over, since an agent without a token cannot do so.
     fn unmark(&mut self, name: &Arc<str>, owner: &ClusterState) -> Option<Action> {
         let node = owner.store.node(name)?;
-        let writes = unmarking(&owner.store, node);
+        let writes = mirror_mark_removals(&owner.store, node);
         // The rows that a restore has brought are outdated, and the agent is about to replace them.
         let delay = if node.modify_index < owner.store.restore_index() { REGISTRATION_DELAY } else { GOSSIP_DELAY };
         (!writes.is_empty() && self.waited(name, Wait::Takeover) >= delay).then_some(Action::Write(writes))
