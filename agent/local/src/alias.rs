@@ -1,8 +1,8 @@
-//! Alias checks of this agent's own services: each follows another one, or the node.
+//! Alias checks that mirror the health of another local service, or of the node.
 
 use super::effect::Effect;
 use super::state::{Key, Local, LocalCheck};
-use super::validate::second_of;
+use super::validate::values_of_key;
 use crate::checks::{CheckSpec, Kind, alias};
 use lictor_base::time::Instant;
 use lictor_catalog::Status;
@@ -24,7 +24,7 @@ impl Local {
         }
     }
 
-    /// Updates the aliases of what has changed, and those that follow them in turn.
+    /// Updates the alias checks whose target has changed, and then the aliases of those.
     pub(super) fn update_aliases(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         // Aliases that follow each other settle within as many rounds as there are of them.
         for _ in 0..=self.aliases.len() {
@@ -36,7 +36,7 @@ impl Local {
             let due: Vec<Key> = if stale_alias_targets.contains("") {
                 self.aliases.iter().map(|(_, check)| Key::clone(check)).collect()
             } else {
-                stale_alias_targets.iter().flat_map(|target| second_of(&self.aliases, target)).cloned().collect()
+                stale_alias_targets.iter().flat_map(|target| values_of_key(&self.aliases, target)).cloned().collect()
             };
             for check in due {
                 if let Some((status, output)) = self.alias_status(&check) {
