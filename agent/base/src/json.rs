@@ -5,7 +5,7 @@
 mod decode;
 mod members;
 
-pub use decode::{DecodeError, GoDuration};
+pub use decode::{GoDuration, decode_field};
 pub use lictor_notation::same;
 pub use members::Members;
 
@@ -25,6 +25,9 @@ pub enum BadField {
     Range { field: String, value: String, min: u64, max: u64 },
     #[error("expected a JSON object, got {0}")]
     NotObject(&'static str),
+    /// The message of a type that decodes itself.
+    #[error("{0}")]
+    Invalid(String),
 }
 
 impl BadField {
@@ -33,7 +36,7 @@ impl BadField {
     pub fn field(&self) -> Option<&str> {
         match self {
             Self::Type { field, .. } | Self::Duration { field, .. } | Self::Range { field, .. } => Some(field),
-            Self::NotObject(_) => None,
+            Self::NotObject(_) | Self::Invalid(_) => None,
         }
     }
 
@@ -50,7 +53,7 @@ impl BadField {
     pub fn renamed(mut self, name: String) -> Self {
         match &mut self {
             Self::Type { field, .. } | Self::Duration { field, .. } | Self::Range { field, .. } => *field = name,
-            Self::NotObject(_) => {}
+            Self::NotObject(_) | Self::Invalid(_) => {}
         }
         self
     }
@@ -170,23 +173,6 @@ impl<'a> Object<'a> {
     /// [`BadField`] naming the field; likewise below. Absent strings are empty, absent booleans false.
     pub fn string(&self, name: &str) -> Result<String, BadField> {
         Ok(self.field(name).typed("a string", Value::as_str)?.unwrap_or_default().to_owned())
-    }
-
-    /// Checks strings that have no effect, but must be strings all the same.
-    ///
-    /// # Errors
-    /// [`BadField`].
-    pub fn unread(&self, names: &[&str]) -> Result<(), BadField> {
-        names.iter().try_for_each(|name| self.string(name).map(drop))
-    }
-
-    /// Checks fields that a client got in an answer and sends back: they have no effect, but must be of their type.
-    ///
-    /// # Errors
-    /// [`BadField`].
-    pub fn returned(&self) -> Result<(), BadField> {
-        ["CreateIndex", "ModifyIndex"].iter().try_for_each(|name| self.number(name, u64::MAX).map(drop))?;
-        self.unread(&["PeerName"])
     }
 
     /// # Errors

@@ -1,8 +1,8 @@
 //! The locality and the named ports of a service, read alike from registrations with an agent, with the catalog and in
 //! files.
 
-use lictor_base::json::{BadField, Object};
-use lictor_catalog::model::{Extension, Locality, ServicePort};
+use lictor_bodies::service::{LocalityGiven, PortGiven};
+use lictor_catalog::model::{Extension, ServicePort};
 use std::collections::BTreeSet;
 
 /// What is wrong with `Ports`. The texts are those of Consul's client, but for the last one.
@@ -22,18 +22,9 @@ pub enum InvalidPorts {
     OtherPort { port: u16, default: u16 },
 }
 
-/// Reads both, without validating them.
-pub fn read(service: &Object<'_>) -> Result<Extension, BadField> {
-    let locality = |fields: Object<'_>| -> Result<Locality, BadField> {
-        Ok(Locality { region: fields.string("Region")?, zone: fields.string("Zone")? })
-    };
-    let port = |port: Object<'_>| -> Result<ServicePort, BadField> {
-        Ok(ServicePort { name: port.string("Name")?, port: port.port("Port")?, default: port.boolean("Default")? })
-    };
-    Ok(Extension {
-        locality: service.object("Locality")?.map(locality).transpose()?,
-        ports: service.objects("Ports")?.into_iter().map(port).collect::<Result<_, _>>()?,
-    })
+/// Converts the locality and the named ports of a request, without validating them.
+pub fn from_given(locality: Option<LocalityGiven>, ports: Vec<PortGiven>) -> Extension {
+    Extension { locality: locality.map(Into::into), ports: ports.into_iter().map(Into::into).collect() }
 }
 
 /// Validates named ports. Returns the port of the service: `port`, or the default one of several.

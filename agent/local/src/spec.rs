@@ -1,17 +1,17 @@
 //! The definition of a service.
 
-use crate::checks::{CheckSpec, InvalidCheck, SpecError};
+use crate::checks::{CheckSpec, SpecError};
 use crate::extension;
 use crate::meta::{InvalidService, validate_meta, validate_weights};
-use lictor_base::json::{BadField, Object};
-use lictor_base::time::parse_duration;
+use lictor_base::json::{Object, decode_field};
+use lictor_bodies::check::CheckDefinition;
+use lictor_bodies::service::{ServiceDefinition, WeightsGiven};
 use lictor_catalog::Service;
-use lictor_catalog::mesh::Proxy;
+use lictor_catalog::mesh::{Proxy, or};
 use lictor_catalog::model::{Connect, Locality, ServiceAddress, ServiceKind, Weights};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::time::Duration;
 
 /// A service definition from the API or a configuration file, validated.
 #[derive(Clone, Debug, PartialEq)]
@@ -39,55 +39,53 @@ impl ServiceSpec {
     /// # Errors
     /// [`SpecError`]; its text is what the API answers with 400.
     pub fn parse(definition: &Value) -> Result<Self, SpecError> {
-        let spec = Self::parse_sidecar(definition)?;
+        let spec = Self::from_definition(Object::decode(definition)?)?;
         if spec.needs_port() {
             return Err(SpecError::Service(InvalidService::NoPort("connect-proxy")));
         }
         Ok(spec)
     }
 
-    /// As [`Self::parse`], but a proxy may lack a port.
-    pub(super) fn parse_sidecar(definition: &Value) -> Result<Self, SpecError> {
-        let object = Object::of(definition)?;
-        let name = object.string("Name")?;
-        if name.is_empty() {
+    /// Validates a definition as [`Self::parse`] does, but a proxy may lack a port.
+    pub(super) fn from_definition(given: ServiceDefinition) -> Result<Self, SpecError> {
+        if given.name.is_empty() {
             return Err(SpecError::MissingServiceName);
         }
-        let id = Some(object.string("ID")?).filter(|id| !id.is_empty()).unwrap_or_else(|| name.clone());
-        let word = object.string("Kind")?;
-        let kind = ServiceKind::parse(&word).ok_or(SpecError::Service(InvalidService::Kind(word)))?;
-        let extension = extension::read(&object)?;
+        let kind = ServiceKind::parse(&given.kind).ok_or(SpecError::Service(InvalidService::Kind(given.kind)))?;
+        let extension = extension::from_given(given.locality, given.ports);
+        let proxy = given.proxy.map(Value::Object);
         let service = Service {
-            id: id.into(),
-            name: name.into(),
+            id: or(&given.id, &given.name).into(),
+            name: given.name.into(),
             kind,
-            tags: object.strings("Tags")?,
-            address: object.string("Address")?,
-            port: extension::port(object.port("Port")?, &extension.ports).map_err(SpecError::Ports)?,
-            socket_path: object.string("SocketPath")?,
-            tagged_addresses: tagged_addresses(&object)?,
-            meta: object.string_map("Meta")?,
-            weights: weights(&object)?,
-            // Some clients send both spellings, one of them as a default.
-            enable_tag_override: object.boolean("EnableTagOverride")? || object.boolean("enable_tag_override")?,
-            proxy: proxy(&object)?,
-            connect: connect(&object)?,
+            tags: given.tags,
+            address: given.address,
+            port: extension::port(given.port, &extension.ports).map_err(SpecError::Ports)?,
+            socket_path: given.socket_path,
+            tagged_addresses: given.tagged_addresses.into_iter().map(|(tag, tagged)| (tag, tagged.into())).collect(),
+            meta: given.meta,
+            weights: given.weights.as_ref().map(weights).transpose()?.unwrap_or_default(),
+            enable_tag_override: given.enable_tag_override || given.enable_tag_override_alias,
+            proxy: proxy.as_ref().map(Value::to_string).unwrap_or_default(),
+            connect: Connect { native: given.connect.native },
             extension,
             ..Service::default()
         };
-        validate(&service, &object)?;
+        validate(&service, &proxy.unwrap_or_default())?;
         let service = with_agent_defaults(service);
-        let checks = inner_checks(&object, &service)?;
+        let single = given.check.filter(|check| !check.is_blank());
+        let checks =
+            inner_checks(single.into_iter().chain(given.checks.into_iter().flatten()), &service, &given.token)?;
         let mut warnings = name_warnings(&service);
         warnings.extend(
             proxy_problems(&service).iter().map(|problem| format!("Proxy {:?} will not work: {problem}", service.id)),
         );
         warnings.extend(checks.iter().flat_map(|check| check.warnings.iter().cloned()));
-        Ok(Self { service, checks, token: object.string("Token")?, warnings })
+        Ok(Self { service, checks, token: given.token, warnings })
     }
 }
 
-fn validate(service: &Service, object: &Object<'_>) -> Result<(), SpecError> {
+fn validate(service: &Service, proxy: &Value) -> Result<(), SpecError> {
     let bare = service.address.trim_start_matches('[').trim_end_matches(']');
     if bare.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified()) {
         return Err(SpecError::AnyAddress);
@@ -95,11 +93,8 @@ fn validate(service: &Service, object: &Object<'_>) -> Result<(), SpecError> {
     validate_meta(&service.meta, service.kind == ServiceKind::MeshGateway).map_err(SpecError::Meta)?;
     let invalid = |fault| Err(SpecError::Service(fault));
     let nowhere = service.port == 0 && service.socket_path.is_empty();
-    if service.kind == ServiceKind::ConnectProxy {
-        let destination = object.object("Proxy")?.map(|proxy| proxy.string("DestinationServiceName")).transpose()?;
-        if destination.is_none_or(|name| name.is_empty()) {
-            return invalid(InvalidService::NoDestination);
-        }
+    if service.kind == ServiceKind::ConnectProxy && Object::of(proxy)?.string("DestinationServiceName")?.is_empty() {
+        return invalid(InvalidService::NoDestination);
     }
     let gateway = matches!(service.kind, ServiceKind::MeshGateway | ServiceKind::TerminatingGateway);
     if gateway && service.port == 0 {
@@ -131,20 +126,12 @@ fn shared_ports(service: &Service, proxy: &Proxy) -> Vec<String> {
     let mut problems: Vec<_> =
         ports.filter_map(|(port, name)| Some(conflict(port, &owners.insert(port, name.clone())?, &name))).collect();
     for upstream in proxy.upstreams.iter().filter(|_| !has_own_binding) {
-        let (host, port) =
-            (lictor_catalog::mesh::or(&upstream.local_bind_address, "127.0.0.1"), upstream.local_bind_port);
+        let (host, port) = (or(&upstream.local_bind_address, "127.0.0.1"), upstream.local_bind_port);
         let owner = owners.get(&port).filter(|_| ["", host].contains(&&*service.address));
         problems
             .extend(owner.map(|owner| conflict(port, owner, &format!("the upstream {:?}", upstream.destination_name))));
     }
     problems
-}
-
-pub fn tagged_addresses(service: &Object<'_>) -> Result<BTreeMap<String, ServiceAddress>, BadField> {
-    let one = |(tag, fields): (&str, Object<'_>)| {
-        Ok((tag.to_owned(), ServiceAddress { address: fields.string("Address")?, port: fields.port("Port")? }))
-    };
-    service.named_objects("TaggedAddresses")?.into_iter().map(one).collect()
 }
 
 /// The service with what an agent adds to a definition, and the catalog's API does not.
@@ -173,42 +160,22 @@ fn with_default_tagged_addresses(mut service: Service) -> Service {
     service
 }
 
-/// The proxy settings as given.
-fn proxy(object: &Object<'_>) -> Result<String, BadField> {
-    Ok(object.object("Proxy")?.and_then(|_| object.get("Proxy")).map(Value::to_string).unwrap_or_default())
-}
-
-fn weights(object: &Object<'_>) -> Result<Weights, SpecError> {
-    let Some(fields) = object.object("Weights")? else { return Ok(Weights::default()) };
-    let number = |name: &str| match fields.get(name) {
-        None => Ok(0),
+fn weights(given: &WeightsGiven) -> Result<Weights, SpecError> {
+    let number = |name, value: &Value| match value {
         // Anything but a 64-bit integer is out of every range.
-        Some(Value::Number(number)) => Ok(number.as_i64().unwrap_or(i64::MAX)),
-        Some(_) => fields.number(name, u64::from(u16::MAX)).map(|_| 0),
+        Value::Number(number) => Ok(number.as_i64().unwrap_or(i64::MAX)),
+        other => decode_field(name, other),
     };
-    validate_weights(number("Passing")?, number("Warning")?).map_err(SpecError::Weights)
+    validate_weights(number("Passing", &given.passing)?, number("Warning", &given.warning)?).map_err(SpecError::Weights)
 }
 
-fn connect(object: &Object<'_>) -> Result<Connect, SpecError> {
-    let Some(fields) = object.object("Connect")? else { return Ok(Connect::default()) };
-    Ok(Connect { native: fields.boolean("Native")? })
-}
-
-/// The checks of the definition, with the ids and names that Consul gives them. Empty objects are ignored.
-pub(super) fn inner_checks(object: &Object<'_>, service: &Service) -> Result<Vec<CheckSpec>, SpecError> {
-    let token = object.string("Token")?;
-    let is_check = |value: &&Value| !value.is_null() && value.as_object().is_none_or(|fields| !fields.is_empty());
-    let single = object.get("Check").filter(is_check).and_then(|value| match CheckSpec::parse_inner(value) {
-        // Some clients send every field, including `"TTL": "0s"`.
-        Err(SpecError::Check(InvalidCheck::NoTtl))
-            if value.as_object().is_some_and(|fields| fields.values().all(is_blank)) =>
-        {
-            None
-        }
-        parsed => Some(parsed),
-    });
-    let several = object.list("Checks")?.iter().filter(is_check).map(CheckSpec::parse_inner);
-    let mut checks = single.into_iter().chain(several).collect::<Result<Vec<_>, _>>()?;
+/// The checks of a service, with the ids and names that Consul gives them. `token` is for those without their own.
+pub(super) fn inner_checks(
+    given: impl IntoIterator<Item = CheckDefinition>,
+    service: &Service,
+    token: &str,
+) -> Result<Vec<CheckSpec>, SpecError> {
+    let mut checks = given.into_iter().map(CheckSpec::from_inner).collect::<Result<Vec<_>, _>>()?;
     let count = checks.len();
     for (at, check) in checks.iter_mut().enumerate() {
         if check.id.is_empty() {
@@ -223,22 +190,11 @@ pub(super) fn inner_checks(object: &Object<'_>, service: &Service) -> Result<Vec
         }
         check.service_id = service.id.clone();
         if check.token.is_empty() {
-            check.token.clone_from(&token);
+            token.clone_into(&mut check.token);
         }
         check.sign_warnings();
     }
     Ok(checks)
-}
-
-/// Whether a value equals that of an absent field.
-fn is_blank(value: &Value) -> bool {
-    match value {
-        Value::Null => true,
-        Value::Bool(flag) => !flag,
-        Value::Number(number) => number.as_f64() == Some(0.0),
-        Value::String(text) => text.is_empty() || parse_duration(text) == Ok(Duration::ZERO),
-        Value::Array(_) | Value::Object(_) => false,
-    }
 }
 
 /// Warns of names that DNS cannot ask for; they still work over HTTP.

@@ -45,7 +45,7 @@ fn reset_numbers(record: &mut Value, repaired: &mut Vec<String>) {
 
 /// Decodes a stored service. Its port is the default one of its named ports, unless those are invalid.
 pub(crate) fn read_service(row: &Object<'_>) -> Result<Service, registration::Bad> {
-    let service = registration::read_service(row)?;
+    let service = registration::read_service(row.parse()?)?;
     let port = extension::port(service.port, &service.extension.ports).unwrap_or(service.port);
     Ok(Service { port, ..service })
 }

@@ -345,6 +345,18 @@ pub fn act_reply<E: std::fmt::Display>(result: Result<(), E>) -> Reply {
     }
 }
 
+/// Whether the operation succeeded.
+#[derive(schemars::JsonSchema, serde::Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Success {
+    success: bool,
+}
+
+/// The response to a transfer of leadership that has succeeded.
+pub fn transferred() -> Reply {
+    Reply::json(wire::shown(&Success { success: true }, false))
+}
+
 /// What a recovery would do, or has done.
 #[must_use]
 pub fn recovery(prospect: &RecoveryPlan, pretty: bool) -> Reply {

@@ -1,18 +1,16 @@
 //! `/v1/operator/autopilot/...`: the settings of autopilot, and the health of the servers.
 
-use super::handler::checked_json;
-use super::openapi::body::AutopilotSettings;
+use super::handler::decode_body;
 use super::{Context, options, servers, wire};
 use crate::call::{Call, Plan, Reply, Report, Survey, WriteAnswer};
-use lictor_base::json::{BadField, Object};
 use lictor_base::time::format_duration;
+use lictor_bodies::operator::AutopilotSettings;
 use lictor_catalog::{Autopilot, Command, Index};
 use lictor_core::view::{Health, Server};
 use lictor_gossip::{Member, MemberStatus};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
-use std::fmt::Display;
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -73,37 +71,14 @@ pub(crate) fn configuration(context: &Context<'_>, call: &Call, _: &str) -> Resu
 /// Replaces all settings; absent ones get their defaults.
 pub(crate) fn set_configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
-    let bad = |cause: &dyn Display| Reply::text(400, format!("Error parsing autopilot config: {cause}"));
     let cas = call.params.get("cas").map(|text| {
         let bad = || Reply::text(400, format!("Error parsing cas value: {text:?} is no index"));
         options::go_u64(text).map(Index).ok_or_else(bad)
     });
     let cas = cas.transpose()?;
-    let value = checked_json::<AutopilotSettings>(call).map_err(|error| bad(&error))?;
-    let settings = Object::of(&value).and_then(|object| settings(&object)).map_err(|field| bad(&field))?;
-    Ok(Plan::Write(Command::Autopilot { settings: Box::new(settings), cas }, WriteAnswer::Boolean))
-}
-
-/// Decodes the settings, without their indexes.
-pub fn settings(object: &Object<'_>) -> Result<Autopilot, BadField> {
-    let default = Autopilot::default();
-    object.returned()?;
-    let min_quorum = object.number("MinQuorum", u32::MAX.into())?.and_then(|number| u32::try_from(number).ok());
-    let cleanup = object.get("CleanupDeadServers").map(|_| object.boolean("CleanupDeadServers")).transpose()?;
-    Ok(Autopilot {
-        cleanup_dead_servers: cleanup.unwrap_or(default.cleanup_dead_servers),
-        last_contact_threshold: object.duration("LastContactThreshold")?.unwrap_or(default.last_contact_threshold),
-        max_trailing_logs: object.number("MaxTrailingLogs", u64::MAX)?.unwrap_or(default.max_trailing_logs),
-        min_quorum: min_quorum.unwrap_or(default.min_quorum),
-        server_stabilization_time: object
-            .duration("ServerStabilizationTime")?
-            .unwrap_or(default.server_stabilization_time),
-        redundancy_zone_tag: object.string("RedundancyZoneTag")?,
-        disable_upgrade_migration: object.boolean("DisableUpgradeMigration")?,
-        upgrade_version_tag: object.string("UpgradeVersionTag")?,
-        create_index: Index(0),
-        modify_index: Index(0),
-    })
+    let settings: AutopilotSettings =
+        decode_body(call).map_err(|cause| Reply::text(400, format!("Error parsing autopilot config: {cause}")))?;
+    Ok(Plan::Write(Command::Autopilot { settings: Box::new(settings.into()), cas }, WriteAnswer::Boolean))
 }
 
 pub(crate) fn health(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {

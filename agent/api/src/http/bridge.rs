@@ -68,7 +68,7 @@ pub(super) fn at_leader(context: &Context<'_>, call: &Call, _: &str) -> Result<P
 
 /// Parses the body of a request to start the bridge.
 pub fn parse_connection(call: &Call) -> Result<Connection, Reply> {
-    lictor_base::json::Object::decode(&super::parse_body::<Connection>(call)?).map_err(super::decode_error)
+    super::parse_body(call)
 }
 
 /// A service as the JSON of a catalog registration.

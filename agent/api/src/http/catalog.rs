@@ -1,9 +1,11 @@
 //! `/v1/catalog/...`: nodes and services, and their registration by external tools.
 
-use super::openapi::body as b;
-use super::{Context, options, parse_body, registration, require_name, wan, wire};
+use super::handler::checked_json;
+use super::{Context, decode_error, options, parse_body, registration, require_name, wan, wire};
 use crate::call::filter::shape;
 use crate::call::{Call, Composite, Encoding, Form, Plan, Reply, WanTopic, WriteAnswer};
+use lictor_base::json::Object;
+use lictor_bodies::catalog::{Deregistration, Registration};
 use lictor_catalog::acl::{Access, Resource};
 use lictor_catalog::model::SERF_HEALTH;
 use lictor_catalog::query::Origin;
@@ -63,14 +65,16 @@ fn node_as(context: &Context<'_>, call: &Call, name: &str, form: Form) -> Result
 }
 
 pub(crate) fn register(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    let body = parse_body::<b::Registration>(call)?;
+    let body = checked_json::<Registration>(call).map_err(decode_error)?;
     super::expansion::registration(call, &body)?;
-    let register = registration::register(context, call, &body)?;
+    let register = registration::register(context, call, Object::decode(&body).map_err(decode_error)?)?;
     Ok(Plan::Write(Command::Register(Box::new(register)), WriteAnswer::Boolean))
 }
 
 pub(crate) fn deregister(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    let deregister = registration::deregister(context, call, &parse_body::<b::Deregistration>(call)?)?;
+    let body: Deregistration = parse_body(call)?;
+    options::here_by(context, call, &body.datacenter)?;
+    let deregister = registration::deregister(body)?;
     Ok(Plan::Write(Command::Deregister(deregister), WriteAnswer::Boolean))
 }
 

@@ -4,7 +4,6 @@
 //! A server with `connect.enabled = false` answers as Consul does. Client agents need no setting: they get the server's
 //! answer.
 
-use super::openapi::body as b;
 use super::{Context, decode_error, options, parse_body, wire};
 use crate::ca::authority::Certificate;
 use crate::ca::provider::uses_vault;
@@ -14,6 +13,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use lictor_base::boolean::parse_bool;
 use lictor_base::json::Object;
+use lictor_bodies::connect::{CertificateSettings, Connection, SigningRequest};
 use lictor_catalog::acl::{Access, Resource};
 use lictor_catalog::mesh::Intention;
 use lictor_catalog::{Command, Index, MeshCommand, MeshQuery, Query};
@@ -68,16 +68,10 @@ pub(crate) fn configuration(context: &Context<'_>, call: &Call, _: &str) -> Resu
 pub(crate) fn set_configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     enabled(context)?;
     options::here(context, call)?;
-    let value = parse_body::<b::CertificateSettings>(call)?;
-    let object = Object::of(&value).map_err(decode_error)?;
-    let provider = object.string("Provider").map_err(decode_error)?;
-    object.returned().map_err(decode_error)?;
-    let forced = object.boolean("ForceWithoutCrossSigning").map_err(decode_error)?;
-    object.string_map("State").map_err(decode_error)?;
+    let CertificateSettings { provider, force_without_cross_signing: forced, config, .. } = parse_body(call)?;
     settings::provided_by(&provider)
         .map_err(|error| Reply::text(500, format!("could not initialize provider: {error}")))?;
-    let none = serde_json::Map::new().into();
-    let config = Object::of(object.get("Config").unwrap_or(&none)).map_err(decode_error)?;
+    let config = Object::of(&config).map_err(decode_error)?;
     let settings = CaSettings::of(&provider, &config).map_err(settings_error)?;
     let store = &context.view.store;
     // These settings make the server send a local file to Vault, and that file could hold a management token.
@@ -127,8 +121,7 @@ pub(crate) fn leaf(context: &Context<'_>, call: &Call, service: &str) -> Result<
 /// An agent has generated a key for a service, and asks the leader to sign a certificate for it.
 pub(crate) fn sign(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     enabled(context)?;
-    let value = parse_body::<b::SigningRequest>(call)?;
-    let b::SigningRequest { service, public_key } = Object::decode(&value).map_err(decode_error)?;
+    let SigningRequest { service, public_key } = parse_body(call)?;
     let key = STANDARD.decode(public_key).ok().filter(|key| key.len() == PUBLIC_KEY_LEN && key[0] == 4);
     let key = key.ok_or_else(|| Reply::text(400, "PublicKey must be an uncompressed point on P-256 in base64"))?;
     validate_service_name(&service)?;
@@ -138,7 +131,8 @@ pub(crate) fn sign(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, 
 
 /// Builds the request that `sign` handles.
 pub fn signing_request(service: &str, public_key: &[u8], token: &str) -> Call {
-    let body = serde_json::json!({"Service": service, "PublicKey": STANDARD.encode(public_key)});
+    let body =
+        serde_json::json!(SigningRequest { service: service.to_owned(), public_key: STANDARD.encode(public_key) });
     let call = Call::new(Method::Put, "/v1/internal/connect/sign", Params::default());
     Call { body: body.to_string().into(), token: token.to_owned(), ..call }
 }
@@ -180,8 +174,7 @@ fn validate_service_name(service: &str) -> Result<&str, Reply> {
 
 /// Whether a client may connect to a service, by the intentions. TLS has verified its trust domain.
 pub(crate) fn authorize(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    let value = parse_body::<b::Connection>(call)?;
-    let b::Connection { target, client_cert_uri: uri, .. } = Object::decode(&value).map_err(decode_error)?;
+    let Connection { target, client_cert_uri: uri, .. } = parse_body(call)?;
     if target.is_empty() {
         return Err(Reply::text(400, "Target service must be specified"));
     }

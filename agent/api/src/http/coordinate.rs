@@ -1,11 +1,10 @@
 //! `/v1/coordinate/...`: reads and writes the network coordinates of nodes.
 
-use super::openapi::body::CoordinateUpdate;
 use super::wan::{self, WanStatus};
 use super::wire::{self, WirePlace};
 use super::{Context, decode_error, options, parse_body, require_name};
 use crate::call::{Call, Encoding, Plan, Reply, WanTopic, WriteAnswer};
-use lictor_base::json::Object;
+use lictor_bodies::catalog::{CoordinateGiven, CoordinateUpdate};
 use lictor_catalog::model::DIMENSIONS;
 use lictor_catalog::{Command, Coordinate, NodeCoordinate, Query};
 use lictor_gossip::MemberStatus;
@@ -85,30 +84,23 @@ pub(crate) fn node(context: &Context<'_>, call: &Call, name: &str) -> Result<Pla
 /// read at once.
 pub(crate) fn update(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
-    let body = parse_body::<CoordinateUpdate>(call)?;
-    let object = Object::of(&body).map_err(decode_error)?;
-    options::here_by(context, call, &object)?;
-    object.unread(&["Token", "Segment"]).map_err(decode_error)?;
-    let node = object.string("Node").map_err(decode_error)?;
-    let coordinate = read_coordinate(&object)?;
+    let CoordinateUpdate { datacenter, node, coord, .. } = parse_body(call)?;
+    options::here_by(context, call, &datacenter)?;
+    let coordinate = read_coordinate(&coord.ok_or_else(|| Reply::text(400, "invalid coordinate"))?)?;
     if node.is_empty() {
         return Err(Reply::text(400, "Missing node name"));
     }
     Ok(Plan::Write(Command::Coordinate(NodeCoordinate { node: node.into(), coordinate }), WriteAnswer::Empty))
 }
 
-fn read_coordinate(object: &Object<'_>) -> Result<Coordinate, Reply> {
-    let Some(coordinate) = object.object("Coord").map_err(decode_error)? else {
-        return Err(Reply::text(400, "invalid coordinate"));
-    };
+fn read_coordinate(given: &CoordinateGiven) -> Result<Coordinate, Reply> {
     let number =
         |value: &Value| value.as_f64().ok_or_else(|| decode_error(format!("Coord: expected a number, got {value}")));
-    let field = |name| coordinate.get(name).map_or(Ok(0.0), number);
-    let vector: Vec<f64> =
-        coordinate.list("Vec").map_err(decode_error)?.iter().map(number).collect::<Result<_, _>>()?;
+    let field = |value: &Value| if value.is_null() { Ok(0.0) } else { number(value) };
+    let vector: Vec<f64> = given.vec.iter().map(number).collect::<Result<_, _>>()?;
     let vector: [f64; DIMENSIONS] = vector.try_into().map_err(|vector: Vec<f64>| {
         Reply::text(400, format!("incompatible coordinate: {} dimensions, here there are {DIMENSIONS}", vector.len()))
     })?;
-    let numbers = (vector, field("Height")?, field("Error")?, field("Adjustment")?);
+    let numbers = (vector, field(&given.height)?, field(&given.error)?, field(&given.adjustment)?);
     Coordinate::try_from(numbers).map_err(|why| Reply::text(400, format!("invalid coordinate: {why}")))
 }

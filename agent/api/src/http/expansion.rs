@@ -3,8 +3,9 @@
 use super::{Context, id_limit};
 use crate::call::{Call, Reply};
 use lictor_base::json::Object;
+use lictor_bodies::query::QueryDefinition;
 use lictor_catalog::Service;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// Maximum bytes that all checks of one registration inherit from their node and service.
 const INHERITED_MAX: usize = 4 << 20;
@@ -64,12 +65,12 @@ pub(super) fn tags(context: &Context<'_>, service: &Service, new_checks: usize) 
 }
 
 /// Checks the template of a prepared query.
-pub(super) fn template(query: &Object<'_>) -> Result<(), TooLargeError> {
-    let Ok(Some(template)) = query.object("Template") else { return Ok(()) };
-    if template.get("Regexp").and_then(Value::as_str).is_some_and(|regexp| regexp.len() > REGEXP_MAX) {
+pub(super) fn template(query: &QueryDefinition) -> Result<(), TooLargeError> {
+    let Some(template) = &query.template else { return Ok(()) };
+    if template.regexp.len() > REGEXP_MAX {
         return Err(TooLargeError::Regexp);
     }
-    let interpolations = query.get("Service").map_or(0, |service| sum(service, |text| text.matches("${").count()));
+    let interpolations = sum(&json!(query.service), |text| text.matches("${").count());
     if interpolations > INTERPOLATIONS_MAX { Err(TooLargeError::Interpolations) } else { Ok(()) }
 }
 

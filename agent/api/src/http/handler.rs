@@ -6,7 +6,7 @@ use super::properties::Property;
 use super::route::Permission;
 use crate::acl::Caller;
 use crate::call::{Call, Plan, Reply};
-use lictor_base::json::{Object, TooManyValues, check_size};
+use lictor_base::json::{BadField, Object, TooManyValues, check_size};
 use lictor_base::time::Instant;
 use lictor_catalog::Authorizer;
 use lictor_catalog::acl::{Access, RecordingAuthorizer, Resource};
@@ -15,6 +15,7 @@ use lictor_config::facts::Facts;
 use lictor_core::view::{LocalView, View};
 use schemars::JsonSchema;
 use serde::Deserialize as _;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::fmt::Display;
 
@@ -81,15 +82,22 @@ pub(super) enum BodyError {
     Syntax(serde_json::Error),
     #[error(transparent)]
     UnknownField(#[from] UnknownFieldError),
+    #[error(transparent)]
+    Field(#[from] BadField),
     #[error("the body is no JSON object")]
     NoObject,
     #[error(transparent)]
     Document(#[from] lictor_notation::weak::Error),
 }
 
-/// As [`checked_json`], with the usual error response.
-pub(super) fn parse_body<T: JsonSchema>(call: &Call) -> Result<Value, Reply> {
-    checked_json::<T>(call).map_err(decode_error)
+/// Decodes the body, with the usual error response.
+pub(super) fn parse_body<T: JsonSchema + DeserializeOwned>(call: &Call) -> Result<T, Reply> {
+    decode_body(call).map_err(decode_error)
+}
+
+/// Decodes the body, after its field names are checked against `T`.
+pub(super) fn decode_body<T: JsonSchema + DeserializeOwned>(call: &Call) -> Result<T, BodyError> {
+    Ok(Object::decode(&checked_json::<T>(call)?)?)
 }
 
 /// Parses the body, and checks its field names against `T`.
@@ -99,10 +107,10 @@ pub(super) fn checked_json<T: JsonSchema>(call: &Call) -> Result<Value, BodyErro
     Ok(parsed)
 }
 
-/// A definition from a file, after its field names are checked against `T`.
-pub(super) fn checked_object<T: JsonSchema>(definition: &Value) -> Result<Object<'_>, Reply> {
+/// Decodes a definition from a file, after its field names are checked against `T`.
+pub(super) fn parse_document<T: JsonSchema + DeserializeOwned>(definition: &Value) -> Result<T, Reply> {
     fields::check::<T>(definition).map_err(decode_error)?;
-    Object::of(definition).map_err(decode_error)
+    Object::decode(definition).map_err(decode_error)
 }
 
 /// The body as JSON. Like Go's decoder, it ignores what follows the first value.

@@ -1,12 +1,11 @@
 //! `/v1/operator/keyring`: lists and rotates the gossip keys of a running cluster.
 
 use super::handler::parse_body;
-use super::openapi::body::GossipKey;
 use super::{Context, options, wan, wire};
 use crate::call::{AgentAction, Call, Method, Plan, Reply, WanTopic};
 use base64::engine::general_purpose::STANDARD;
 use base64::{DecodeError, Engine as _};
-use lictor_base::json::Object;
+use lictor_bodies::operator::GossipKey;
 use lictor_config::facts::Facts;
 use lictor_core::effect::KeyringReport;
 use lictor_gossip::{Key, KeyringOperation};
@@ -57,8 +56,7 @@ pub fn parse_operation(call: &Call, datacenters: &[String]) -> Result<KeyringOpe
         return Err(Reply::text(400, "Invalid use of local-only: local-only can only be set for list requests"));
     }
 
-    let value = parse_body::<GossipKey>(call)?;
-    let text = Object::of(&value).and_then(|object| object.string("Key")).map_err(super::handler::decode_error)?;
+    let GossipKey { key: text } = parse_body(call)?;
     let key = lictor_config::encoding::base64(&text).map(Key::from).map_err(|error| {
         let problem = |pool| format!("{pool} error: illegal base64 data at input byte {}", error_offset(&error));
         let pools = std::iter::once(WAN.to_owned()).chain(datacenters.iter().map(|datacenter| lan(datacenter)));

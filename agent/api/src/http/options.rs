@@ -3,13 +3,12 @@
 use super::properties::Property;
 use super::staleness::AgeLimits;
 use super::wire::buckets;
-use super::{Context, decode_error, pretty};
+use super::{Context, pretty};
 use crate::acl::Permissions;
 use crate::call::filter::Filter;
 use crate::call::filter::shape::Fields;
 use crate::call::{Blocking, Call, Consistency, Encoding, Form, Plan, Read, Reply, Subject};
 use lictor_base::boolean::parse_bool;
-use lictor_base::json::Object;
 use lictor_base::time::parse_duration;
 use lictor_catalog::{Index, MeshQuery, Query, query};
 use lictor_config::facts::Facts;
@@ -80,9 +79,8 @@ pub(crate) fn own_node(context: &Context<'_>, call: &Call) -> Result<(), Reply> 
 }
 
 /// As [`here`], for a body that may also name a datacenter, which then takes precedence.
-pub(crate) fn here_by(context: &Context<'_>, call: &Call, body: &Object<'_>) -> Result<(), Reply> {
-    let named = body.string("Datacenter").map_err(decode_error)?;
-    own_datacenter(context, if named.is_empty() { datacenter(call) } else { &named })
+pub(crate) fn here_by(context: &Context<'_>, call: &Call, named: &str) -> Result<(), Reply> {
+    own_datacenter(context, if named.is_empty() { datacenter(call) } else { named })
 }
 
 /// The datacenter in the query string; `datacenter` takes precedence over `dc`, as in Consul.

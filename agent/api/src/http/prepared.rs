@@ -1,14 +1,13 @@
 //! `/v1/query/...`: prepared queries, and their execution.
 
-use super::handler::checked_object;
-use super::openapi::body::QueryDefinition;
+use super::handler::{parse_body, parse_document};
 use super::wire::WireQuery;
-use super::{Context, decode_error, kv, options, parse_body, session};
+use super::{Context, kv, options, session};
 use crate::call::{Call, Plan, Reply, WriteAnswer};
 use lictor_base::boolean::parse_bool;
-use lictor_base::json::{BadField, Object};
 use lictor_base::time::parse_duration;
-use lictor_catalog::model::{Failover, FailoverTarget, ServiceQuery, Template, Ttl};
+use lictor_bodies::query::{QueryDefinition, QueryTarget};
+use lictor_catalog::model::Ttl;
 use lictor_catalog::{Command, Execution, PreparedCommand, PreparedQuery, Query};
 use lictor_local::meta::validate_meta;
 use serde_json::{Value, json};
@@ -24,18 +23,17 @@ pub(crate) fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, 
 /// The leader generates the id.
 pub(crate) fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
-    let value = parse_body::<QueryDefinition>(call)?;
-    let object = Object::of(&value).map_err(decode_error)?;
-    if !object.string("ID").map_err(decode_error)?.is_empty() {
+    let body: QueryDefinition = parse_body(call)?;
+    if !body.id.is_empty() {
         return Err(Reply::text(500, "ID must be empty when creating a new prepared query"));
     }
-    let query = Box::new(definition(&object)?);
+    let query = Box::new(definition(body)?);
     Ok(Plan::Write(Command::Prepared(PreparedCommand::Create(query)), WriteAnswer::Id))
 }
 
 /// Validates a definition as far as that needs no catalog, and returns it as a read would show it.
 pub fn normalize(body: &Value) -> Result<Value, Reply> {
-    let query = definition(&checked_object::<QueryDefinition>(body)?)?;
+    let query = definition(parse_document(body)?)?;
     Ok(json!(WireQuery::from(&query)))
 }
 
@@ -43,9 +41,7 @@ pub fn normalize(body: &Value) -> Result<Value, Reply> {
 pub(crate) fn update(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let id = id_to_modify(rest)?;
-    let value = parse_body::<QueryDefinition>(call)?;
-    let object = Object::of(&value).map_err(decode_error)?;
-    let query = Box::new(PreparedQuery { id, ..definition(&object)? });
+    let query = Box::new(PreparedQuery { id, ..definition(parse_body(call)?)? });
     Ok(Plan::Write(Command::Prepared(PreparedCommand::Update(query)), WriteAnswer::Empty))
 }
 
@@ -124,16 +120,12 @@ fn invalid(cause: impl std::fmt::Display) -> Reply {
     Reply::text(500, format!("Invalid prepared query: {cause}"))
 }
 
-/// Reads and validates a definition without its id. The store checks whether it fits the rest of the catalog.
-fn definition(object: &Object<'_>) -> Result<PreparedQuery, Reply> {
-    super::expansion::template(object)?;
-    let name = object.string("Name").map_err(decode_error)?;
-    let session = object.string("Session").map_err(decode_error)?;
-    let token = object.string("Token").map_err(decode_error)?;
-    let (kind, template) = template(object).map_err(decode_error)?;
-    let (service, nearest) = service(object).map_err(decode_error)?;
-    let dns = object.object("DNS").map_err(decode_error)?;
-    let ttl = dns.map_or_else(|| Ok(String::new()), |dns| dns.string("TTL")).map_err(decode_error)?;
+/// Validates a definition without its id. The store checks whether it fits the rest of the catalog.
+fn definition(body: QueryDefinition) -> Result<PreparedQuery, Reply> {
+    super::expansion::template(&body)?;
+    let QueryDefinition { name, session, token, template, service, dns, .. } = body;
+    let template = template.unwrap_or_default();
+    let kind = template.r#type.clone();
 
     if name.is_empty() && kind.is_empty() && session.is_empty() {
         return Err(invalid("Must be bound to a session"));
@@ -145,15 +137,15 @@ fn definition(object: &Object<'_>) -> Result<PreparedQuery, Reply> {
     if name.len() > PreparedQuery::NAME_MAX {
         return Err(invalid(format!("Name is longer than {} bytes", PreparedQuery::NAME_MAX)));
     }
-    let nearest = validate_service(&service, nearest)?;
+    validate_service(&service)?;
 
     let query = PreparedQuery {
         name,
         session: bound_session(&session)?,
         token,
-        template,
-        service: ServiceQuery { failover: Failover { nearest, ..service.failover }, ..service },
-        dns_ttl: dns_ttl(ttl)?,
+        template: template.into(),
+        service: service.into(),
+        dns_ttl: dns_ttl(dns.ttl)?,
         ..PreparedQuery::default()
     };
 
@@ -166,58 +158,19 @@ fn definition(object: &Object<'_>) -> Result<PreparedQuery, Reply> {
     }
 }
 
-/// Validates the service of a query; returns the number of nearest datacenters for failover.
-fn validate_service(service: &ServiceQuery, nearest: i64) -> Result<u32, Reply> {
+fn validate_service(service: &QueryTarget) -> Result<(), Reply> {
+    let failover = &service.failover;
+    let nearest = failover.nearest_n;
     if service.service.is_empty() {
         return Err(invalid("Must provide a Service name to query"));
     }
     if nearest < 0 {
         return Err(invalid(format!("Bad NearestN '{nearest}', must be >= 0")));
     }
-    let failover = &service.failover;
     if (nearest != 0 || !failover.datacenters.is_empty()) && !failover.targets.is_empty() {
         return Err(invalid("Targets cannot be populated with NearestN or Datacenters"));
     }
-    validate_meta(&service.node_meta, true).map_err(invalid)?;
-    Ok(u32::try_from(nearest).unwrap_or(u32::MAX))
-}
-
-/// The type of the template, and its other settings.
-pub fn template(object: &Object<'_>) -> Result<(String, Template), BadField> {
-    let Some(object) = object.object("Template")? else { return Ok(Default::default()) };
-    let regexp = object.string("Regexp")?;
-    let remove_empty_tags = object.boolean("RemoveEmptyTags")?;
-    let kind = object.string("Type")?;
-    let template = Template { prefix_match: !kind.is_empty(), regexp, remove_empty_tags };
-    Ok((kind, template))
-}
-
-/// The service, and `NearestN` as given.
-pub fn service(object: &Object<'_>) -> Result<(ServiceQuery, i64), BadField> {
-    let Some(object) = object.object("Service")? else { return Ok(Default::default()) };
-    let (failover, nearest) = failover(&object)?;
-    let service = ServiceQuery {
-        service: object.string("Service")?,
-        failover,
-        only_passing: object.boolean("OnlyPassing")?,
-        ignore_checks: object.strings("IgnoreCheckIDs")?,
-        near: object.string("Near")?,
-        tags: object.strings("Tags")?,
-        node_meta: object.string_map("NodeMeta")?,
-        service_meta: object.string_map("ServiceMeta")?,
-        connect: object.boolean("Connect")?,
-    };
-    Ok((service, nearest))
-}
-
-fn failover(service: &Object<'_>) -> Result<(Failover, i64), BadField> {
-    let Some(object) = service.object("Failover")? else { return Ok(Default::default()) };
-    let target = |target: Object<'_>| {
-        Ok(FailoverTarget { peer: target.string("Peer")?, datacenter: target.string("Datacenter")? })
-    };
-    let targets = object.objects("Targets")?.into_iter().map(target).collect::<Result<_, _>>()?;
-    let failover = Failover { nearest: 0, datacenters: object.strings("Datacenters")?, targets };
-    Ok((failover, object.integer("NearestN")?.unwrap_or_default()))
+    validate_meta(&service.node_meta, true).map_err(invalid)
 }
 
 fn bound_session(session: &str) -> Result<Option<Uuid>, Reply> {

@@ -1,16 +1,17 @@
 //! The bodies of `catalog/register` and `catalog/deregister`: parsed leniently, completed with defaults, and validated
 //! with Consul's error texts. A body that does not decode is answered with 400, one that is invalid with 500.
 
-use super::{Context, decode_error, id_limit, options};
+use super::{Context, id_limit, options};
 use crate::call::{Call, Reply};
-use lictor_base::json::{BadField, Object};
+use lictor_base::json::{BadField, decode_field};
+use lictor_bodies::catalog::{CheckGiven, Deregistration, NodeGiven, Registration, ServiceGiven};
+use lictor_bodies::service::WeightsGiven;
 use lictor_catalog::model::{
     Check, CheckDefinition, CheckId, Connect, Node, NodeName, Service, ServiceId, ServiceKind, ServiceName, Status,
     Weights, folded,
 };
 use lictor_catalog::{Command, Deregister, Register, Store};
 use lictor_local::extension::{self, InvalidPorts};
-use lictor_local::tagged_addresses;
 use serde_json::Value;
 use std::net::IpAddr;
 use uuid::Uuid;
@@ -71,14 +72,14 @@ impl From<Bad> for Reply {
 }
 
 /// The command that a registration's body asks for.
-pub(super) fn register(context: &Context<'_>, call: &Call, body: &Value) -> Result<Register, Reply> {
-    let object = Object::of(body).map_err(decode_error)?;
-    options::here_by(context, call, &object)?;
-    let mut register = validate(&object)?;
+pub(super) fn register(context: &Context<'_>, call: &Call, body: Registration) -> Result<Register, Reply> {
+    options::here_by(context, call, &body.datacenter)?;
+    let lacks_status = Vec::from_iter(body.check.iter().chain(&body.checks).map(|check| check.status.is_empty()));
+    let mut register = validate(body)?;
 
     let store = &context.view.store;
-    for (check, given) in register.checks.iter_mut().zip(checks_in(&object).map_err(decode_error)?) {
-        keep_verdict(store, &given, check);
+    for (check, _) in register.checks.iter_mut().zip(lacks_status).filter(|(_, lacks_status)| *lacks_status) {
+        keep_verdict(store, check);
     }
     // The store refuses this too, but without naming the check. Only the leader knows for sure what is registered.
     if context.view.leading
@@ -90,8 +91,8 @@ pub(super) fn register(context: &Context<'_>, call: &Call, body: &Value) -> Resu
     Ok(register)
 }
 
-/// Decodes a registration, and checks all that does not depend on the catalog.
-pub fn validate(body: &Object<'_>) -> Result<Register, Reply> {
+/// Converts a registration, and checks all that does not depend on the catalog.
+pub fn validate(body: Registration) -> Result<Register, Reply> {
     let register = read_register(body)?;
     id_limit::node(&register.node)?;
     register.service.iter().try_for_each(id_limit::service)?;
@@ -100,11 +101,10 @@ pub fn validate(body: &Object<'_>) -> Result<Register, Reply> {
 }
 
 /// Gives a check without a `Status` the one that monitors have found for the same definition.
-pub(super) fn keep_verdict(store: &Store, given: &Object<'_>, check: &mut Check) {
+pub(super) fn keep_verdict(store: &Store, check: &mut Check) {
     let is_unchanged =
         |stored: &Check| stored.plain_definition() == check.plain_definition() && stored.service_id == check.service_id;
-    if given.string("Status").is_ok_and(|status| status.is_empty())
-        && let Some(stored) = store.check(&check.node, &check.id).filter(|stored| is_unchanged(stored))
+    if let Some(stored) = store.check(&check.node, &check.id).filter(|stored| is_unchanged(stored))
         && store.is_monitored(stored)
     {
         check.status = stored.status;
@@ -140,15 +140,8 @@ fn known_services(store: &Store, register: &Register) -> Result<(), Bad> {
 }
 
 /// The command that a deregistration's body asks for: the service, else the check, else the node.
-pub(super) fn deregister(context: &Context<'_>, call: &Call, body: &Value) -> Result<Deregister, Reply> {
-    let object = Object::of(body).map_err(decode_error)?;
-    object.unread(&["Token", "PeerName", "Address"]).map_err(decode_error)?;
-    options::here_by(context, call, &object)?;
-    Ok(read_deregister(&object)?)
-}
-
-fn read_deregister(object: &Object<'_>) -> Result<Deregister, Bad> {
-    let (node, service, check) = (object.string("Node")?, object.string("ServiceID")?, object.string("CheckID")?);
+pub(super) fn deregister(body: Deregistration) -> Result<Deregister, Bad> {
+    let Deregistration { node, service_id: service, check_id: check, .. } = body;
     if node.is_empty() {
         return Err(Bad::NoNode);
     }
@@ -162,87 +155,61 @@ fn read_deregister(object: &Object<'_>) -> Result<Deregister, Bad> {
     })
 }
 
-fn checks_in<'a>(object: &Object<'a>) -> Result<Vec<Object<'a>>, BadField> {
-    Ok(object.object("Check")?.into_iter().chain(object.objects("Checks")?).collect())
-}
-
-fn read_register(object: &Object<'_>) -> Result<Register, Bad> {
-    let skip_node_update = object.boolean("SkipNodeUpdate")?;
-    let service = object.object("Service")?;
-    let checks = checks_in(object)?;
-    // Decode everything before validating anything, so that a body of the wrong shape is always answered with 400.
-    let node = read_node(object, "NodeMeta")?;
-    let service = service.map(|service| read_service(&service)).transpose()?;
-    let checks = checks.iter().map(read_check).collect::<Result<Vec<_>, _>>()?;
+fn read_register(body: Registration) -> Result<Register, Bad> {
+    let Registration { node, address, tagged_addresses, node_meta: meta, skip_node_update, .. } = body;
+    let service = body.service.map(read_service).transpose()?;
+    let checks = body.check.into_iter().chain(body.checks).map(read_check).collect::<Result<_, _>>()?;
     // A missing name is reported before a bad id, as in Consul.
-    let id = if node.name.is_empty() { None } else { node_id(object)? };
-    complete(Register { node: Node { id, ..node }, skip_node_update, service, checks })
-}
-
-/// A node inside a transaction, where its fields have other names.
-pub(super) fn node(object: &Object<'_>) -> Result<Node, Bad> {
-    Ok(Node { id: node_id(object)?, ..read_node(object, "Meta")? })
+    let id = if node.is_empty() { String::new() } else { body.id };
+    let node = read_node(NodeGiven { id, node, address, tagged_addresses, meta, ..NodeGiven::default() })?;
+    complete(Register { node, skip_node_update, service, checks })
 }
 
 /// The id of a node, if it has one.
-pub fn node_id(object: &Object<'_>) -> Result<Option<Uuid>, Bad> {
-    let id = object.string("ID")?;
+fn node_id(id: &str) -> Result<Option<Uuid>, Bad> {
     if id.is_empty() {
         return Ok(None);
     }
     let whole = id.len() == uuid::fmt::Hyphenated::LENGTH;
     let cause = if whole { "uuid is improperly formatted" } else { "uuid string is wrong length" };
-    Uuid::try_parse(&id).ok().map(Some).ok_or(Bad::NodeId(cause))
+    Uuid::try_parse(id).ok().map(Some).ok_or(Bad::NodeId(cause))
 }
 
-/// A node without its id, which is validated later.
-pub fn read_node(object: &Object<'_>, meta: &str) -> Result<Node, Bad> {
-    Ok(Node {
-        name: object.string("Node")?.into(),
-        address: object.string("Address")?,
-        tagged_addresses: object.string_map("TaggedAddresses")?,
-        meta: object.string_map(meta)?,
-        ..Node::default()
-    })
+/// Converts a node. Only its id is validated.
+pub fn read_node(given: NodeGiven) -> Result<Node, Bad> {
+    let NodeGiven { id, node, address, tagged_addresses, meta, .. } = given;
+    Ok(Node { id: node_id(&id)?, name: node.into(), address, tagged_addresses, meta, ..Node::default() })
 }
 
-/// Decodes a service, without validating it.
-pub fn read_service(object: &Object<'_>) -> Result<Service, Bad> {
-    // Only transactions use it, but it must be a number everywhere.
-    object.number("ModifyIndex", u64::MAX)?;
-    let word = object.string("Kind")?;
-    let kind = ServiceKind::parse(&word).ok_or(Bad::Kind(word))?;
+/// Converts a service, without validating it.
+pub fn read_service(given: ServiceGiven) -> Result<Service, Bad> {
+    let kind = ServiceKind::parse(&given.kind).ok_or(Bad::Kind(given.kind))?;
     // Go's client always sends weights, which are zero if not set. As in Consul, a weight that would give an instance
     // no load is ignored.
-    let weights = object.object("Weights")?.map(|weights| read_weights(&weights)).transpose()?;
-    let weights = weights.filter(|weights| weights.passing > 0).unwrap_or_default();
+    let weights = given.weights.as_ref().map(read_weights).transpose()?;
     // A typical service has no proxy: clients send back the empty object that answers show.
-    let proxy = match object.object("Proxy")?.and_then(|_| object.get("Proxy")) {
-        Some(proxy) if kind != ServiceKind::Typical => proxy.to_string(),
-        _ => String::new(),
-    };
-    let native = object.object("Connect")?.map(|connect| connect.boolean("Native")).transpose()?.unwrap_or_default();
+    let proxy = given.proxy.filter(|_| kind != ServiceKind::Typical);
     Ok(Service {
-        id: object.string("ID")?.into(),
-        name: object.string("Service")?.into(),
+        id: given.id.into(),
+        name: given.service.into(),
         kind,
-        tags: object.strings("Tags")?,
-        address: object.string("Address")?,
-        port: object.port("Port")?,
-        socket_path: object.string("SocketPath")?,
-        tagged_addresses: tagged_addresses(object)?,
-        meta: object.string_map("Meta")?,
-        weights,
-        enable_tag_override: object.boolean("EnableTagOverride")?,
-        proxy,
-        connect: Connect { native },
-        extension: extension::read(object)?,
+        tags: given.tags,
+        address: given.address,
+        port: given.port,
+        socket_path: given.socket_path,
+        tagged_addresses: given.tagged_addresses.into_iter().map(|(tag, tagged)| (tag, tagged.into())).collect(),
+        meta: given.meta,
+        weights: weights.filter(|weights| weights.passing > 0).unwrap_or_default(),
+        enable_tag_override: given.enable_tag_override,
+        proxy: proxy.map(|proxy| Value::Object(proxy).to_string()).unwrap_or_default(),
+        connect: Connect { native: given.connect.native },
+        extension: extension::from_given(given.locality, given.ports),
         ..Service::default()
     })
 }
 
-fn read_weights(object: &Object<'_>) -> Result<Weights, BadField> {
-    Ok(Weights { passing: object.port("Passing")?, warning: object.port("Warning")? })
+fn read_weights(given: &WeightsGiven) -> Result<Weights, BadField> {
+    Ok(Weights { passing: decode_field("Passing", &given.passing)?, warning: decode_field("Warning", &given.warning)? })
 }
 
 /// Validates and completes a service on this node.
@@ -258,30 +225,28 @@ pub(super) fn complete_service(service: Service, node: &NodeName) -> Result<Serv
     Ok(Service { id, port, node: node.clone(), ..service })
 }
 
-/// Decodes a check, without validating it.
-pub fn read_check(object: &Object<'_>) -> Result<Check, Bad> {
-    // Only transactions use it, but it must be a number everywhere.
-    object.number("ModifyIndex", u64::MAX)?;
-    let status = match object.string("Status")?.as_str() {
+/// Converts a check, without validating it.
+pub fn read_check(given: CheckGiven) -> Result<Check, Bad> {
+    let status = match given.status.as_str() {
         "" => Status::Critical,
         word => Status::parse(word).ok_or(Bad::Status)?,
     };
-    let definition = object.object("Definition")?.map(|definition| super::definition::read(&definition)).transpose()?;
+    let definition = given.definition.map(super::definition::read).transpose()?;
     let derived = definition.as_ref().map_or("", super::definition::kind_of);
     Ok(Check {
-        node: object.string("Node")?.into(),
-        id: object.string("CheckID")?.into(),
-        name: object.string("Name")?,
+        node: given.node.into(),
+        id: given.check_id.into(),
+        name: given.name,
         status,
-        notes: object.string("Notes")?,
-        output: object.string("Output")?,
-        service_id: object.string("ServiceID")?.into(),
-        service_name: ServiceName::from(object.string("ServiceName")?),
-        service_tags: object.strings("ServiceTags")?,
-        kind: if derived.is_empty() { object.string("Type")? } else { derived.to_owned() },
-        interval: object.duration("Interval")?.unwrap_or_default(),
-        timeout: object.duration("Timeout")?.unwrap_or_default(),
-        exposed_port: object.port("ExposedPort")?,
+        notes: given.notes,
+        output: given.output,
+        service_id: given.service_id.into(),
+        service_name: ServiceName::from(given.service_name),
+        service_tags: given.service_tags,
+        kind: if derived.is_empty() { given.r#type } else { derived.to_owned() },
+        interval: given.interval.or_zero(),
+        timeout: given.timeout.or_zero(),
+        exposed_port: given.exposed_port,
         definition: definition.filter(|definition| *definition != CheckDefinition::default()).map(Box::new),
         ..Check::default()
     })

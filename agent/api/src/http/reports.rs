@@ -1,8 +1,7 @@
 //! `/v1/health/reports`: what callers see of the instances of a service. An addition to Consul's API.
 
-use super::{Context, decode_error, options, parse_body};
+use super::{Context, options, parse_body};
 use crate::call::{Call, Composite, Plan, Reply};
-use lictor_base::json::Object;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -48,7 +47,7 @@ pub(super) fn at_leader(context: &Context<'_>, call: &Call, _: &str) -> Result<P
 }
 
 pub fn parse(call: &Call) -> Result<CallerReport, Reply> {
-    let report: CallerReport = Object::decode(&parse_body::<CallerReport>(call)?).map_err(decode_error)?;
+    let report: CallerReport = parse_body(call)?;
     let problem = if report.service.is_empty() {
         "Missing service name".to_owned()
     } else if report.instances.len() > INSTANCES_MAX {

@@ -1,13 +1,12 @@
 //! `/v1/session/...`: sessions, which hold locks for as long as their owner is alive.
 
-use super::openapi::body::{ServiceCheckGiven, SessionRequest};
-use super::{Context, answer, decode_error, options, parse_body};
+use super::{Context, answer, options, parse_body};
 use crate::call::{Call, Plan, Reply, WriteAnswer};
-use lictor_base::json::{GoDuration, Object};
+use lictor_base::json::GoDuration;
 use lictor_base::time::{format_duration, parse_duration};
+use lictor_bodies::session::{ServiceCheckGiven, SessionRequest};
 use lictor_catalog::model::{Behavior, CheckId, SERF_HEALTH, ServiceCheck, Ttl};
 use lictor_catalog::{Command, Query, Session, SessionCommand};
-use serde_json::Value;
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -48,17 +47,16 @@ pub(crate) fn destroy(context: &Context<'_>, call: &Call, text: &str) -> Result<
 /// The leader generates the id.
 pub(crate) fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
-    let value = if call.body.is_empty() { Value::Null } else { parse_body::<SessionRequest>(call)? };
-    let request: SessionRequest = Object::decode(&value).map_err(decode_error)?;
+    let request = if call.body.is_empty() { SessionRequest::default() } else { parse_body(call)? };
 
-    let node = request.node.unwrap_or_default();
+    let node = request.node;
     let (node_checks, service_checks) = checks(request.node_checks, request.checks, request.service_checks);
     let mut session = Session {
-        name: request.name.unwrap_or_default(),
+        name: request.name,
         node: if node.is_empty() { context.called_node(call).clone() } else { node.as_str().into() },
         node_checks,
         service_checks,
-        lock_delay: lock_delay(request.lock_delay),
+        lock_delay: lock_delay(request.lock_delay.0),
         behavior: behavior(&request.behavior)?,
         ttl: ttl(context, request.ttl)?,
         ..Session::default()
@@ -105,7 +103,7 @@ fn checks(
     let node_checks: Vec<CheckId> = node_checks.unwrap_or_else(default_checks).into_iter().map(CheckId::from).collect();
     let mut service_checks: Vec<_> = service_checks
         .into_iter()
-        .map(|check| ServiceCheck { id: check.id.unwrap_or_default().into(), namespace: check.namespace })
+        .map(|check| ServiceCheck { id: check.id.into(), namespace: check.namespace })
         .collect();
     let legacy = legacy.unwrap_or_default();
     if legacy.iter().any(|id| !node_checks.iter().any(|named| **named == **id)) {

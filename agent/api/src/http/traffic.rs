@@ -1,8 +1,7 @@
 //! `/v1/health/traffic`: the calls that sidecars have counted. An addition to Consul's API.
 
-use super::{Context, decode_error, options, parse_body};
+use super::{Context, options, parse_body};
 use crate::call::{Call, Composite, Plan, Reply};
-use lictor_base::json::Object;
 use lictor_base::metrics::BOUNDS;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -197,7 +196,7 @@ pub(super) fn at_leader(context: &Context<'_>, call: &Call, _: &str) -> Result<P
 }
 
 pub fn parse(call: &Call) -> Result<TrafficReport, Reply> {
-    let report: TrafficReport = Object::decode(&parse_body::<TrafficReport>(call)?).map_err(decode_error)?;
+    let report: TrafficReport = parse_body(call)?;
     report.check().map_err(|error| Reply::text(400, format!("Invalid report: {error}")))?;
     Ok(report)
 }

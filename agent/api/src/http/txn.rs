@@ -5,7 +5,6 @@
 
 use super::handler::checked_json;
 use super::id_limit::{self, LongId};
-use super::openapi::body as b;
 use super::registration::{self, Bad};
 use super::session::{self, SessionIdError};
 use super::{Context, answer, lock, options, refusal, wire};
@@ -14,6 +13,8 @@ use crate::call::{Call, Plan, Reply, WriteAnswer};
 use base64::DecodeError;
 use bytes::Bytes;
 use lictor_base::json::{BadField, Object};
+use lictor_bodies::txn::{CheckOperation, KeyOperation, NodeOperation, Operation, ServiceOperation};
+use lictor_catalog::mesh::or;
 use lictor_catalog::{
     Authorizer, Command, Deregister, Index, KvCommand, Outcome, Query, Store, Txn, TxnFailure, TxnLook, TxnOp, TxnPut,
 };
@@ -76,7 +77,7 @@ fn parse_error(cause: impl std::fmt::Display) -> Reply {
 pub(crate) fn put(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let fence = lock::fence(call)?;
-    let body = checked_json::<b::Operation>(call).map_err(parse_error)?;
+    let body = checked_json::<Operation>(call).map_err(parse_error)?;
     let list = body.as_array().ok_or_else(|| parse_error("expected a list of operations"))?;
     if list.len() > OPS_MAX {
         let text = format!("Transaction contains too many operations ({} > {OPS_MAX})", list.len());
@@ -156,26 +157,23 @@ fn read_only_lookups(ops: &[TxnOp]) -> Option<Vec<TxnLook>> {
 }
 
 fn operation(context: &Context<'_>, value: &Value) -> Result<TxnOp, OperationError> {
-    let object = Object::of(value)?;
-    if let Some(op) = object.decode_field("KV").map_err(|bad| OperationError::Malformed(bad.to_string()))? {
+    let Operation { kv, node, service, check } = Object::decode(value)?;
+    if let Some(op) = kv {
         key_operation(op, context.facts.config.limits.kv_max_value_size)
-    } else if let Some(op) = object.object("Node")? {
-        node_operation(context, &op)
-    } else if let Some(op) = object.object("Service")? {
-        service_operation(&op)
-    } else if let Some(op) = object.object("Check")? {
-        check_operation(context, &op)
+    } else if let Some(op) = node {
+        node_operation(context, op)
+    } else if let Some(op) = service {
+        service_operation(op)
+    } else if let Some(op) = check {
+        check_operation(context, op)
     } else {
         Err(ValidationError::Empty.into())
     }
 }
 
-fn key_operation(op: b::KeyOperation, value_max: usize) -> Result<TxnOp, OperationError> {
-    let verb = op.verb;
-    let key = op.key.unwrap_or_default();
-    let holder = op.session.unwrap_or_default();
-    let flags = op.flags.unwrap_or_default();
-    let index = Index(op.index.unwrap_or_default());
+fn key_operation(op: KeyOperation, value_max: usize) -> Result<TxnOp, OperationError> {
+    let KeyOperation { verb, key, session: holder, flags, .. } = op;
+    let index = Index(op.index);
 
     let value = lictor_config::encoding::base64(&op.value).map_err(|bad| {
         let position = match bad {
@@ -223,9 +221,8 @@ enum Verb {
     Remove(Option<Index>),
 }
 
-fn verb(op: &Object<'_>, row: &Object<'_>, kind: &'static str) -> Result<Verb, OperationError> {
-    let verb = op.string("Verb")?;
-    let index = Index(row.number("ModifyIndex", u64::MAX)?.unwrap_or_default());
+fn verb(verb: String, index: u64, kind: &'static str) -> Result<Verb, OperationError> {
+    let index = Index(index);
     Ok(match verb.as_str() {
         "get" => Verb::Get,
         "set" => Verb::Put(None),
@@ -236,27 +233,15 @@ fn verb(op: &Object<'_>, row: &Object<'_>, kind: &'static str) -> Result<Verb, O
     })
 }
 
-/// The row of an operation.
-fn row<'a>(op: &Object<'a>, name: &str) -> Result<Object<'a>, OperationError> {
-    Ok(op.object(name)?.ok_or(ValidationError::Empty)?)
-}
-
-/// The first of these fields that is not empty.
-fn id_or_name(row: &Object<'_>, names: [&str; 2]) -> Result<String, OperationError> {
-    let [id, name] = names;
-    let id = row.string(id)?;
-    Ok(if id.is_empty() { row.string(name)? } else { id })
-}
-
 fn require_name(name: String, what: &'static str) -> Result<String, ValidationError> {
     if name.is_empty() { Err(ValidationError::MissingName(what)) } else { Ok(name) }
 }
 
-fn node_operation(context: &Context<'_>, op: &Object<'_>) -> Result<TxnOp, OperationError> {
-    let row = row(op, "Node")?;
-    options::own_datacenter(context, &row.string("Datacenter")?).map_err(OperationError::Body)?;
-    let verb = verb(op, &row, "node")?;
-    let node = registration::node(&row)?;
+fn node_operation(context: &Context<'_>, op: NodeOperation) -> Result<TxnOp, OperationError> {
+    let row = op.node.ok_or(ValidationError::Empty)?;
+    options::own_datacenter(context, &row.datacenter).map_err(OperationError::Body)?;
+    let verb = verb(op.verb, row.modify_index, "node")?;
+    let node = registration::read_node(row)?;
     if node.name.is_empty() && !(matches!(verb, Verb::Get) && node.id.is_some()) {
         return Err(ValidationError::MissingName("node").into());
     }
@@ -275,15 +260,12 @@ fn too_long(error: LongId) -> OperationError {
     OperationError::Body(error.into())
 }
 
-fn service_operation(op: &Object<'_>) -> Result<TxnOp, OperationError> {
-    let row = row(op, "Service")?;
-    let verb = verb(op, &row, "service")?;
-    // Decode the whole row, even where only its name is used, so that a wrong type is always refused.
-    let service = registration::read_service(&row)?;
-    let node = op.string("Node")?;
-    let id = id_or_name(&row, ["ID", "Service"])?;
-    let node = require_name(node, "node")?;
-    let id = require_name(id, "service name or ID")?;
+fn service_operation(op: ServiceOperation) -> Result<TxnOp, OperationError> {
+    let row = op.service.ok_or(ValidationError::Empty)?;
+    let verb = verb(op.verb, row.modify_index, "service")?;
+    let service = registration::read_service(row)?;
+    let node = require_name(op.node, "node")?;
+    let id = require_name(or(&service.id, &service.name).to_owned(), "service name or ID")?;
 
     Ok(match verb {
         Verb::Get => TxnOp::Look(TxnLook::Service(node.into(), id.into())),
@@ -296,21 +278,22 @@ fn service_operation(op: &Object<'_>) -> Result<TxnOp, OperationError> {
     })
 }
 
-fn check_operation(context: &Context<'_>, op: &Object<'_>) -> Result<TxnOp, OperationError> {
-    let row = row(op, "Check")?;
-    let verb = verb(op, &row, "check")?;
-    let check = registration::read_check(&row)?;
-    let node = row.string("Node")?;
-    let id = id_or_name(&row, ["CheckID", "Name"])?;
-    let node = require_name(node, "node")?;
-    let id = require_name(id, "check name or CheckID")?;
+fn check_operation(context: &Context<'_>, op: CheckOperation) -> Result<TxnOp, OperationError> {
+    let row = op.check.ok_or(ValidationError::Empty)?;
+    let verb = verb(op.verb, row.modify_index, "check")?;
+    let lacks_status = row.status.is_empty();
+    let check = registration::read_check(row)?;
+    let node = require_name(check.node.to_string(), "node")?;
+    let id = require_name(or(&check.id, &check.name).to_owned(), "check name or CheckID")?;
 
     Ok(match verb {
         Verb::Get => TxnOp::Look(TxnLook::Check(node.into(), id.into())),
         Verb::Put(index) => {
             let mut check = registration::complete_check(check, &node.into())?;
             id_limit::check(&check.id, &check.name, &check.service_id).map_err(too_long)?;
-            registration::keep_verdict(&context.view.store, &row, &mut check);
+            if lacks_status {
+                registration::keep_verdict(&context.view.store, &mut check);
+            }
             TxnOp::Put(TxnPut::Check(Box::new(check)), index)
         }
         Verb::Remove(index) => TxnOp::Remove(Deregister::Check(node.into(), id.into()), index),

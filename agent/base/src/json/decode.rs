@@ -4,66 +4,67 @@ use super::{BadField, Field, Object};
 use serde::de::value::{MapDeserializer, SeqDeserializer};
 use serde::de::{Error, IntoDeserializer, Visitor};
 use serde::{Deserialize, Deserializer, forward_to_deserialize_any};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use std::borrow::Cow;
 use std::fmt::Display;
 use std::time::Duration;
 
-/// Why a value does not fit its type.
-#[derive(Debug, thiserror::Error)]
-pub enum DecodeError {
-    #[error(transparent)]
-    Field(#[from] BadField),
-    /// The type's own message.
-    #[error("{0}")]
-    Invalid(String),
-}
-
-impl Error for DecodeError {
+impl Error for BadField {
     fn custom<T: Display>(message: T) -> Self {
         Self::Invalid(message.to_string())
     }
 }
 
 /// A field that is read as by [`Object::duration`].
-#[derive(Clone, Copy, Debug, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename = "GoDuration")]
 pub struct GoDuration {
     pub value: Option<Duration>,
-    /// Whether it was written as a number.
+    /// Whether the duration was written as a number.
     pub numeric: bool,
 }
 
 impl<'a> Object<'a> {
     /// Decodes an object into a struct. Fields are read in the order of their declaration, an absent one has its zero
-    /// value, and unknown keys are ignored. serde's `default`, `alias` and `flatten` are not supported.
+    /// value, and unknown keys are ignored. Each part of a tuple is read from the same object. serde's `default`, `alias`
+    /// and `flatten` are not supported.
     ///
     /// # Errors
     /// The error of the first invalid field.
-    pub fn decode<T: Deserialize<'a>>(value: &'a Value) -> Result<T, DecodeError> {
-        Self::of(value)?;
-        T::deserialize(Decoder::new("", Some(value)))
+    pub fn decode<T: Deserialize<'a>>(value: &'a Value) -> Result<T, BadField> {
+        Self::of(value)?.parse()
     }
 
-    /// As [`Object::decode`], for one field.
+    /// Decodes this object into a struct, as [`Object::decode`] does.
     ///
     /// # Errors
     /// As [`Object::decode`].
-    pub fn decode_field<T: Deserialize<'a>>(&self, name: &'a str) -> Result<T, DecodeError> {
-        T::deserialize(Decoder::new(name, self.get(name)))
+    pub fn parse<T: Deserialize<'a>>(self) -> Result<T, BadField> {
+        T::deserialize(Decoder { root: Some(self), ..Decoder::new("", None) })
     }
 }
 
+/// Decodes the value of one field by the rules of [`Object::decode`]. `name` appears in errors.
+///
+/// # Errors
+/// As [`Object::decode`].
+pub fn decode_field<'a, T: Deserialize<'a>>(name: &'a str, value: &'a Value) -> Result<T, BadField> {
+    T::deserialize(Decoder::new(name, Some(value)))
+}
+
+#[derive(Clone)]
 struct Decoder<'a> {
     name: Cow<'a, str>,
     value: Option<&'a Value>,
-    /// An error in an item is reported for its list.
+    /// The outermost object, which takes the place of `value`.
+    root: Option<Object<'a>>,
+    /// Whether the value is an item of a list. Its errors then name the list.
     in_list: bool,
 }
 
 impl<'a> Decoder<'a> {
     fn new(name: impl Into<Cow<'a, str>>, value: Option<&'a Value>) -> Self {
-        Self { name: name.into(), value: value.filter(|value| !value.is_null()), in_list: false }
+        Self { name: name.into(), value: value.filter(|value| !value.is_null()), root: None, in_list: false }
     }
 
     fn field(&self) -> Field<'a, '_> {
@@ -72,11 +73,11 @@ impl<'a> Decoder<'a> {
 
     fn object(&self) -> Result<Object<'a>, BadField> {
         let expected = if self.in_list { "a list of objects" } else { "an object" };
-        self.field().typed(expected, Value::as_object).map(Object)
+        self.root.map_or_else(|| self.field().typed(expected, Value::as_object).map(Object), Ok)
     }
 }
 
-impl<'a> IntoDeserializer<'a, DecodeError> for Decoder<'a> {
+impl<'a> IntoDeserializer<'a, BadField> for Decoder<'a> {
     type Deserializer = Self;
 
     fn into_deserializer(self) -> Self {
@@ -85,49 +86,55 @@ impl<'a> IntoDeserializer<'a, DecodeError> for Decoder<'a> {
 }
 
 impl<'a> Deserializer<'a> for Decoder<'a> {
-    type Error = DecodeError;
+    type Error = BadField;
 
-    fn deserialize_any<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+    fn deserialize_any<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, BadField> {
         let decoded = self.value.unwrap_or(&Value::Null).deserialize_any(visitor);
-        decoded.map_err(|error| DecodeError::Invalid(format!("{}: {error}", self.name)))
+        decoded.map_err(|error| BadField::Invalid(format!("{}: {error}", self.name)))
     }
 
-    fn deserialize_option<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, DecodeError> {
-        if self.value.is_some() { visitor.visit_some(self) } else { visitor.visit_none() }
+    fn deserialize_option<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, BadField> {
+        // In a list, Go's clients write an unset object as `{}`.
+        let is_unset = |value: &Value| self.in_list && value.as_object().is_some_and(Map::is_empty);
+        if self.value.is_some_and(|value| !is_unset(value)) { visitor.visit_some(self) } else { visitor.visit_none() }
     }
 
-    fn deserialize_bool<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+    fn deserialize_bool<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, BadField> {
         visitor.visit_bool(self.field().typed("a boolean", Value::as_bool)?.unwrap_or_default())
     }
 
-    fn deserialize_u16<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+    fn deserialize_u16<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, BadField> {
         visitor.visit_u64(self.field().number(u16::MAX.into())?.unwrap_or_default())
     }
 
-    fn deserialize_u32<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+    fn deserialize_u32<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, BadField> {
         visitor.visit_u64(self.field().number(u32::MAX.into())?.unwrap_or_default())
     }
 
-    fn deserialize_u64<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+    fn deserialize_u64<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, BadField> {
         visitor.visit_u64(self.field().number(u64::MAX)?.unwrap_or_default())
     }
 
-    fn deserialize_i64<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+    fn deserialize_i64<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, BadField> {
         visitor.visit_i64(self.field().integer()?.unwrap_or_default())
     }
 
-    fn deserialize_string<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+    fn deserialize_string<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, BadField> {
         let expected = if self.in_list { "a list of strings" } else { "a string" };
         visitor.visit_borrowed_str(self.field().typed(expected, Value::as_str)?.unwrap_or_default())
     }
 
-    fn deserialize_seq<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+    fn deserialize_seq<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, BadField> {
         let items = self.field().typed("a list", Value::as_array)?.into_iter().flatten();
         let item = |value| Self { in_list: true, ..Self::new(self.name.clone(), Some(value)) };
         visitor.visit_seq(SeqDeserializer::new(items.map(item)))
     }
 
-    fn deserialize_map<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, DecodeError> {
+    fn deserialize_tuple<V: Visitor<'a>>(self, len: usize, visitor: V) -> Result<V::Value, BadField> {
+        visitor.visit_seq(SeqDeserializer::new(std::iter::repeat_n(self, len)))
+    }
+
+    fn deserialize_map<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, BadField> {
         let object = self.object()?;
         let entries = object.iter().map(|(key, value)| (key, Self::new(format!("{}.{key}", self.name), Some(value))));
         visitor.visit_map(MapDeserializer::new(entries))
@@ -138,7 +145,7 @@ impl<'a> Deserializer<'a> for Decoder<'a> {
         name: &'static str,
         fields: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, DecodeError> {
+    ) -> Result<V::Value, BadField> {
         // Parsed here, because only the decoder knows the field's name for an error.
         if name == "GoDuration" {
             let parts = json!([self.field().duration()?, self.value.is_some_and(Value::is_number)]);
@@ -150,7 +157,7 @@ impl<'a> Deserializer<'a> for Decoder<'a> {
 
     forward_to_deserialize_any! {
         <V: Visitor<'a>>
-        i8 i16 i32 u8 f32 f64 char str bytes byte_buf unit unit_struct newtype_struct tuple tuple_struct enum identifier
+        i8 i16 i32 u8 f32 f64 char str bytes byte_buf unit unit_struct newtype_struct tuple_struct enum identifier
         ignored_any
     }
 }

@@ -66,7 +66,7 @@ pub(crate) fn action_response(answer: Answer, facts: &Facts, call: &Call) -> Att
             Reply::json(http::wire::shown(&CheckEndpoint::new(host, port), pretty))
         }
         Answer::CheckEndpoint(None) => Reply::text(404, "This agent has no such check that connects to an address"),
-        Answer::Transferred => Reply::json(r#"{"Success":true}"#),
+        Answer::Transferred => answer::transferred(),
         Answer::CannotOperate(reason) => Reply::text(500, reason.to_string()),
         Answer::Recovery(Ok(prospect)) => answer::recovery(&prospect, pretty),
         Answer::Upgrade(status) => Reply::json(http::wire::shown(&status, pretty)),

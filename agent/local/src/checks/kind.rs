@@ -9,11 +9,12 @@ use super::script::ScriptCheck;
 use super::tcp::TcpCheck;
 use super::udp::UdpCheck;
 use crate::os;
-use lictor_base::json::{BadField, Object};
+use lictor_base::json::{BadField, decode_field};
+use lictor_bodies::check::CheckDefinition;
 use lictor_catalog::Status;
 use lictor_catalog::health::is_mysql_url;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -67,53 +68,30 @@ pub enum Kind {
 
 impl Kind {
     /// The kind that the fields name; `None` when they name none, in which case only a TTL makes a valid check.
-    pub(super) fn parse(object: &Object<'_>) -> Result<Option<Self>, BadField> {
-        let text = |name| object.string(name);
-        let tls = TlsOptions { server_name: text("TLSServerName")?, skip_verify: object.boolean("TLSSkipVerify")? };
-        let mut args = object.strings("Args")?;
-        if args.is_empty() {
-            args = object.strings("ScriptArgs")?;
-        }
+    pub(super) fn of(given: CheckDefinition) -> Result<Option<Self>, BadField> {
+        let tls = TlsOptions { server_name: given.tls_server_name, skip_verify: given.tls_skip_verify };
+        let args = given.args.filter(|args| !args.is_empty()).or(given.script_args).unwrap_or_default();
+        let header = parse_header(&given.header.unwrap_or_default())?;
 
-        let node = text("AliasNode")?;
-        let service = text("AliasService")?;
-        let container = text("DockerContainerID")?;
-        let url = text("HTTP")?;
-        let tcp = text("TCP")?;
-        let udp = text("UDP")?;
-        let grpc = text("GRPC")?;
-        let h2ping = text("H2PING")?;
-        let unit = text("OSService")?;
-
-        // Read all fields, even unused ones, so that a wrong type is always refused.
-        let method = text("Method")?;
-        let body = text("Body")?;
-        let shell = text("Shell")?;
-        let header = parse_header(object)?;
-        let disable_redirects = object.boolean("DisableRedirects")?;
-        let tcp_tls = object.boolean("TCPUseTLS")?;
-        let grpc_tls = object.boolean("GRPCUseTLS")?;
-        // Unlike the others, it defaults to true.
-        let h2ping_tls = object.boolean("H2PingUseTLS")? || object.get("H2PingUseTLS").is_none();
-
-        let kind = if !node.is_empty() || !service.is_empty() {
-            Self::Alias { node, service }
-        } else if !args.is_empty() && !container.is_empty() {
-            Self::Docker { container, shell, args }
+        let kind = if !given.alias_node.is_empty() || !given.alias_service.is_empty() {
+            Self::Alias { node: given.alias_node, service: given.alias_service }
+        } else if !args.is_empty() && !given.docker_container_id.is_empty() {
+            Self::Docker { container: given.docker_container_id, shell: given.shell, args }
         } else if !args.is_empty() {
             Self::Script(ScriptCheck { args })
-        } else if !url.is_empty() {
+        } else if !given.http.is_empty() {
+            let CheckDefinition { http: url, method, body, disable_redirects, .. } = given;
             Self::Http(HttpCheck { url, method, header, body, disable_redirects, tls })
-        } else if !tcp.is_empty() {
-            Self::Tcp(TcpCheck { address: tcp, use_tls: tcp_tls, tls })
-        } else if !udp.is_empty() {
-            Self::Udp(UdpCheck { address: udp })
-        } else if !grpc.is_empty() {
-            Self::Grpc { target: grpc, use_tls: grpc_tls, tls }
-        } else if !h2ping.is_empty() {
-            Self::H2ping { target: h2ping, use_tls: h2ping_tls, tls }
-        } else if !unit.is_empty() {
-            Self::OsService(unit)
+        } else if !given.tcp.is_empty() {
+            Self::Tcp(TcpCheck { address: given.tcp, use_tls: given.tcp_use_tls, tls })
+        } else if !given.udp.is_empty() {
+            Self::Udp(UdpCheck { address: given.udp })
+        } else if !given.grpc.is_empty() {
+            Self::Grpc { target: given.grpc, use_tls: given.grpc_use_tls, tls }
+        } else if !given.h2ping.is_empty() {
+            Self::H2ping { target: given.h2ping, use_tls: given.h2ping_use_tls.unwrap_or(true), tls }
+        } else if !given.os_service.is_empty() {
+            Self::OsService(given.os_service)
         } else {
             return Ok(None);
         };
@@ -321,14 +299,13 @@ fn judge_connection(outcome: &Outcome, text: impl FnOnce() -> String) -> Verdict
 }
 
 /// `Header`: a map of lists; a single string is read as a list of one.
-fn parse_header(object: &Object<'_>) -> Result<BTreeMap<String, Vec<String>>, BadField> {
-    let Some(fields) = object.object("Header")? else { return Ok(BTreeMap::new()) };
-    let entry = |(name, value): (&str, &Value)| {
+fn parse_header(fields: &Map<String, Value>) -> Result<BTreeMap<String, Vec<String>>, BadField> {
+    let entry = |(name, value): (&String, &Value)| {
         let values = match value {
             Value::String(text) => vec![text.clone()],
-            _ => fields.strings(name)?,
+            list => decode_field(name, list)?,
         };
-        Ok((name.to_owned(), values))
+        Ok((name.clone(), values))
     };
     fields.iter().map(entry).collect()
 }
@@ -340,7 +317,7 @@ mod tests {
     use serde_json::json;
 
     fn kind(body: &Value) -> Kind {
-        Kind::parse(&Object::of(body).unwrap()).unwrap().unwrap()
+        Kind::of(lictor_base::json::Object::decode(body).unwrap()).unwrap().unwrap()
     }
 
     fn output(text: &str, total: u64) -> CapturedOutput {

@@ -3,8 +3,10 @@
 use super::Probe;
 use super::kind::Kind;
 use crate::extension::InvalidPorts;
-use lictor_base::json::{BadField, Object};
+use lictor_base::json::{BadField, Object, decode_field};
+use lictor_bodies::check::CheckDefinition;
 use lictor_catalog::Status;
+use lictor_catalog::mesh::or;
 use lictor_catalog::model::{CheckId, Secret, ServiceId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -160,11 +162,11 @@ impl CheckSpec {
     /// # Errors
     /// [`SpecError`]; its text is what the API answers with 400.
     pub fn parse(definition: &Value) -> Result<Self, SpecError> {
-        let object = Object::of(definition)?;
-        if object.string("Name")?.is_empty() {
+        let given: CheckDefinition = Object::decode(definition)?;
+        if given.name.is_empty() {
             return Err(SpecError::MissingCheckName);
         }
-        let mut spec = Self::read(&object, SpecError::BadCheckStatus)?;
+        let mut spec = Self::read(given, SpecError::BadCheckStatus)?;
         if spec.id.is_empty() {
             spec.id = spec.name.as_str().into();
         }
@@ -182,58 +184,51 @@ impl CheckSpec {
     /// Reads a check inside a service's definition. Its id and name may be left out; the service fills them in.
     #[doc(hidden)]
     pub fn parse_inner(definition: &Value) -> Result<Self, SpecError> {
-        Self::read(&Object::of(definition)?, SpecError::BadServiceCheckStatus)
+        Self::from_inner(Object::decode(definition)?)
     }
 
-    fn read(object: &Object<'_>, bad_status: SpecError) -> Result<Self, SpecError> {
-        let status = match object.string("Status")?.as_str() {
+    pub(crate) fn from_inner(given: CheckDefinition) -> Result<Self, SpecError> {
+        Self::read(given, SpecError::BadServiceCheckStatus)
+    }
+
+    fn read(given: CheckDefinition, bad_status: SpecError) -> Result<Self, SpecError> {
+        let status = match given.status.as_str() {
             "" => None,
             word => Some(Status::parse(word).ok_or(bad_status)?),
         };
-        let given = |name| object.duration(name).map(Option::unwrap_or_default);
-        let (mut interval, ttl) = (given("Interval")?, given("TTL")?);
-        let kind = kind_of(object, interval, ttl)?.with_expect(object.string("Expect")?)?;
-        let output_max = output_max(object)?;
-        let count = |name| -> Result<u32, BadField> {
-            let number = object.number(name, u64::from(u32::MAX))?.unwrap_or_default();
-            Ok(u32::try_from(number).expect("bounded just above"))
-        };
-        let failures_before_critical = count("FailuresBeforeCritical")?;
-        let failures_before_warning = match count("FailuresBeforeWarning")? {
+        let mut interval = given.interval.or_zero();
+        let kind = kind_of(Kind::of(given.clone())?, interval, given.ttl.or_zero())?.with_expect(given.expect)?;
+        let output_max = output_max(&given.output_max_size)?;
+        let failures_before_critical = given.failures_before_critical;
+        let failures_before_warning = match given.failures_before_warning {
             0 => failures_before_critical,
             number => number,
         };
         if failures_before_warning > failures_before_critical {
             return Err(InvalidCheck::WarningAfterCritical.into());
         }
-        let id = match object.string("CheckID")? {
-            id if id.is_empty() => object.string("ID")?,
-            id => id,
-        };
-        let name = object.string("Name")?;
         let mut warnings = Vec::new();
         if interval > Duration::ZERO && interval < INTERVAL_MIN {
             warnings.push("Interval is below 1s, raised to 1s".to_owned());
             interval = INTERVAL_MIN;
         }
         warnings.extend(kind.definition_problem().map(|doubt| format!("it cannot pass: {doubt}")));
-        let mut deregister_after =
-            object.duration("DeregisterCriticalServiceAfter")?.filter(|span| *span > Duration::ZERO);
+        let mut deregister_after = given.deregister_critical_service_after.non_zero();
         if deregister_after.is_some_and(|span| span < DEREGISTER_AFTER_MIN) {
             warnings.push("DeregisterCriticalServiceAfter is below the minimum, raised to 1m0s".to_owned());
             deregister_after = Some(DEREGISTER_AFTER_MIN);
         }
         Ok(Self {
-            id: id.into(),
-            name,
-            notes: object.string("Notes")?,
-            service_id: object.string("ServiceID")?.into(),
+            id: or(&given.check_id, &given.id).into(),
+            name: given.name,
+            notes: given.notes,
+            service_id: given.service_id.into(),
             status,
-            token: object.string("Token")?,
+            token: given.token,
             kind,
             interval,
-            timeout: given("Timeout")?,
-            success_before_passing: count("SuccessBeforePassing")?,
+            timeout: given.timeout.or_zero(),
+            success_before_passing: given.success_before_passing,
             failures_before_warning,
             failures_before_critical,
             output_max,
@@ -264,8 +259,7 @@ impl CheckSpec {
 }
 
 /// The kind, if interval and TTL fit it; checked in Consul's order.
-fn kind_of(object: &Object<'_>, interval: Duration, ttl: Duration) -> Result<Kind, SpecError> {
-    let kind = Kind::parse(object)?;
+fn kind_of(kind: Option<Kind>, interval: Duration, ttl: Duration) -> Result<Kind, SpecError> {
     if !interval.is_zero() && !ttl.is_zero() {
         return Err(InvalidCheck::IntervalAndTtl.into());
     }
@@ -281,12 +275,12 @@ fn kind_of(object: &Object<'_>, interval: Duration, ttl: Duration) -> Result<Kin
 }
 
 /// Bytes of output to keep. A negative size has its own error text; zero means the default.
-fn output_max(object: &Object<'_>) -> Result<usize, SpecError> {
-    if object.get("OutputMaxSize").and_then(Value::as_i64).is_some_and(|size| size < 0) {
+fn output_max(given: &Value) -> Result<usize, SpecError> {
+    if given.as_i64().is_some_and(|size| size < 0) {
         return Err(InvalidCheck::NegativeOutput.into());
     }
     // At most 1 MiB per check, regardless of the agent's own limit: the catalog is no place for more.
-    let size = object.number("OutputMaxSize", u64::MAX)?.unwrap_or_default().min(1 << 20);
+    let size = decode_field::<u64>("OutputMaxSize", given)?.min(1 << 20);
     Ok(if size == 0 { OUTPUT_MAX } else { usize::try_from(size).expect("bounded just above") })
 }
 

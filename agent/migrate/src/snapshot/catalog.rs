@@ -4,8 +4,11 @@ use super::state::{KeyRecord, RowError, State, indexes, uuid};
 use crate::SERVERS_SERVICE;
 use crate::repair::read_service;
 use crate::report::Reason;
-use lictor_api::http::{autopilot, prepared, registration};
+use lictor_api::http::registration;
 use lictor_base::json::Object;
+use lictor_bodies::catalog::NodeGiven;
+use lictor_bodies::operator::AutopilotSettings;
+use lictor_bodies::query::QueryDefinition;
 use lictor_catalog::model::{Behavior, CheckId, DIMENSIONS, NodeName, ServiceCheck, ServiceKind, Ttl};
 use lictor_catalog::store::ImportRow;
 use lictor_catalog::{
@@ -50,17 +53,12 @@ fn node(state: &mut State, row: &Object<'_>) -> Result<(), RowError> {
         (Index(0), _) => (state.last_index, state.last_index),
         indexes => indexes,
     };
-    let node = Node {
-        id: registration::node_id(row)?,
-        create_index,
-        modify_index,
-        ..registration::read_node(row, "NodeMeta")?
-    };
+    let node = registration::read_node(NodeGiven { meta: row.string_map("NodeMeta")?, ..row.parse()? })?;
 
     if state.datacenter.is_empty() {
         state.datacenter = row.string("Datacenter")?;
     }
-    state.import.insert(ImportRow::Node(node));
+    state.import.insert(ImportRow::Node(Node { create_index, modify_index, ..node }));
     Ok(())
 }
 
@@ -117,7 +115,7 @@ pub(crate) fn without_zeros(value: &Value) -> Option<Value> {
 }
 
 fn check(state: &mut State, node: &NodeName, row: &Object<'_>) -> Result<(), RowError> {
-    let mut check = Check { kind: row.string("Type")?, ..registration::read_check(row)? };
+    let mut check = Check { kind: row.string("Type")?, ..registration::read_check(row.parse()?)? };
     if !check.service_id.is_empty() {
         let Some(service) = state.import.store().service(node, &check.service_id) else {
             return if *check.service_id == *SERVERS_SERVICE { Ok(()) } else { Err(RowError::Invalid("ServiceID")) };
@@ -209,16 +207,15 @@ pub(super) fn prepared_query(state: &mut State, record: &Value) -> Result<(), Ro
         return Ok(());
     }
 
-    let (mut service, nearest) = prepared::service(&row)?;
-    service.failover.nearest = u32::try_from(nearest).unwrap_or(u32::MAX);
+    let QueryDefinition { template, service, token, .. } = row.parse()?;
     let (create_index, modify_index) = indexes(&row)?;
     let query = PreparedQuery {
         id: uuid(&row, "ID")?,
         name,
         session: if row.string("Session")?.is_empty() { None } else { Some(uuid(&row, "Session")?) },
-        token: row.string("Token")?,
-        template: prepared::template(&row)?.1,
-        service,
+        token,
+        template: template.unwrap_or_default().into(),
+        service: service.into(),
         dns_ttl: row.object("DNS")?.map(|dns| ttl(&dns)).transpose()?.unwrap_or_default(),
         create_index,
         modify_index,
@@ -235,6 +232,7 @@ pub(super) fn prepared_query(state: &mut State, record: &Value) -> Result<(), Ro
 pub(super) fn autopilot(state: &mut State, record: &Value) -> Result<(), RowError> {
     let row = Object::of(record)?;
     let (create_index, modify_index) = indexes(&row)?;
-    state.import.insert(ImportRow::Autopilot(Autopilot { create_index, modify_index, ..autopilot::settings(&row)? }));
+    let settings = row.parse::<AutopilotSettings>()?.into();
+    state.import.insert(ImportRow::Autopilot(Autopilot { create_index, modify_index, ..settings }));
     Ok(())
 }

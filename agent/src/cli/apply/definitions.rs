@@ -46,7 +46,7 @@ pub(super) fn read(
 
         let service = spec.services().pop().map(|spec| json!(WireService::of(&spec.service)));
         let body = json!({"Node": node, "SkipNodeUpdate": true, "Service": service, "Checks": checks});
-        registrations.push(registration::validate(&Object::of(&body)?)?);
+        registrations.push(registration::validate(Object::decode(&body)?)?);
     }
     Ok(registrations)
 }

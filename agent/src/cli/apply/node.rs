@@ -56,7 +56,7 @@ impl ExternalNode {
 
         let tagged_addresses = document.string_map("TaggedAddresses")?;
         let head = json!({"Node": name, "Address": address, "NodeMeta": meta, "TaggedAddresses": tagged_addresses});
-        let node = registration::validate(&Object::of(&head)?)?.node;
+        let node = registration::validate(Object::decode(&head)?)?.node;
         let mut warnings = Vec::new();
         let mut registrations = definitions::read(document, &name, DefinitionKind::Check, &mut warnings)?;
         registrations.extend(definitions::read(document, &name, DefinitionKind::Service, &mut warnings)?);
@@ -83,9 +83,11 @@ impl ExternalNode {
     /// From a response of `internal/ui/nodes`.
     pub(super) fn from_dump(dump: &Value) -> Result<Self, Bad> {
         let dump = Object::of(dump)?;
-        let node = Node { id: registration::node_id(&dump)?, ..registration::read_node(&dump, "Meta")? };
-        let services = dump.objects("Services")?.iter().map(registration::read_service).collect::<Result<_, _>>()?;
-        let checks = dump.objects("Checks")?.iter().map(registration::read_check).collect::<Result<_, _>>()?;
+        let node = registration::read_node(dump.parse()?)?;
+        let services = dump.objects("Services")?.into_iter().map(|row| registration::read_service(row.parse()?));
+        let services = services.collect::<Result<_, _>>()?;
+        let checks = dump.objects("Checks")?.into_iter().map(|row| registration::read_check(row.parse()?));
+        let checks = checks.collect::<Result<_, _>>()?;
         Ok(Self::new(node, services, checks))
     }
 

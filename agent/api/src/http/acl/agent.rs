@@ -2,9 +2,8 @@
 
 use super::require_enabled;
 use crate::call::{AgentAction, Call, Plan, Reply};
-use crate::http::openapi::acl::AgentTokenGiven;
-use crate::http::{Context, decode_error, parse_body};
-use lictor_base::json::Object;
+use crate::http::{Context, parse_body};
+use lictor_bodies::acl::AgentTokenGiven;
 use lictor_catalog::model::Secret;
 use lictor_config::AgentToken;
 
@@ -19,9 +18,7 @@ const LEGACY_NAMES: [(&str, AgentToken); 5] = [
 
 pub(crate) fn set(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
-    let value = parse_body::<AgentTokenGiven>(call)?;
-    let object = Object::of(&value).map_err(decode_error)?;
-    let secret = Secret::from(object.string("Token").map_err(decode_error)?);
+    let secret = Secret::from(parse_body::<AgentTokenGiven>(call)?.token);
     let current = AgentToken::ALL.into_iter().map(|(which, name)| (name, which));
     let found = current.chain(LEGACY_NAMES).find(|(known, _)| *known == name);
     let (_, which) = found.ok_or_else(|| Reply::text(404, format!("Token {name:?} is unknown")))?;

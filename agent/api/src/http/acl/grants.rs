@@ -2,9 +2,9 @@
 //! policies.
 
 use super::templates;
-use super::{field_error, invalid_request, parse_id};
+use super::{invalid_request, parse_id};
 use crate::call::Reply;
-use lictor_base::json::Object;
+use lictor_bodies::acl::{Link, NodeIdentityGiven, ServiceIdentityGiven, TemplatedPolicyGiven, TokenDefinition};
 use lictor_catalog::acl::{PolicyTemplate, is_identity_name};
 use lictor_catalog::model::{Grants, NodeIdentity, ServiceIdentity, TemplatedPolicy};
 use lictor_catalog::store::Acl;
@@ -23,13 +23,6 @@ pub(super) enum Grantee {
 }
 
 impl Grantee {
-    const fn kind(self) -> &'static str {
-        match self {
-            Self::Token { .. } => "Token",
-            Self::Role => "Role",
-        }
-    }
-
     const fn lowercase(self) -> &'static str {
         match self {
             Self::Token { .. } => "token",
@@ -38,25 +31,14 @@ impl Grantee {
     }
 }
 
-/// Parses and validates the grants in a definition, and drops duplicates.
-pub(super) fn read(acl: &Acl, object: &Object<'_>, grantee: Grantee) -> Result<Grants, Reply> {
-    let objects = |name| object.objects(name).map_err(field_error(grantee.kind()));
-    let policies = objects("Policies")?.into_iter().map(|link| policy(acl, &link, grantee));
-    let roles = match grantee {
-        Grantee::Token { .. } => objects("Roles")?,
-        Grantee::Role => Vec::new(),
-    };
-    let roles = roles.into_iter().map(|link| role(acl, &link, grantee));
-    let services = objects("ServiceIdentities")?.into_iter().map(|identity| service(&identity, grantee));
-    let nodes = objects("NodeIdentities")?.into_iter().map(|identity| node(&identity, grantee));
-    let templates = objects("TemplatedPolicies")?.into_iter().map(|policy| template(&policy, grantee));
-
+/// Validates the grants in the definition of a token, or those of a role, and drops duplicates.
+pub(super) fn read(acl: &Acl, given: &TokenDefinition, grantee: Grantee) -> Result<Grants, Reply> {
     Ok(Grants {
-        policies: deduplicate(policies)?,
-        roles: deduplicate(roles)?,
-        services: deduplicate(services)?,
-        nodes: deduplicate(nodes)?,
-        templates: deduplicate(templates)?,
+        policies: deduplicate(given.policies.iter().map(|link| policy(acl, link, grantee)))?,
+        roles: deduplicate(given.roles.iter().map(|link| role(acl, link)))?,
+        services: deduplicate(given.service_identities.iter().map(|identity| service(identity, grantee)))?,
+        nodes: deduplicate(given.node_identities.iter().map(|identity| node(identity, grantee)))?,
+        templates: deduplicate(given.templated_policies.iter().map(|policy| template(policy, grantee)))?,
     })
 }
 
@@ -70,19 +52,12 @@ fn deduplicate<T: PartialEq>(mut items: impl Iterator<Item = Result<T, Reply>>) 
     })
 }
 
-/// The id and the name in a link. Either one identifies its target.
-fn read_link(object: &Object<'_>, grantee: Grantee) -> Result<(String, String), Reply> {
-    let text = |name| object.string(name).map_err(field_error(grantee.kind()));
-    Ok((text("ID")?, text("Name")?))
-}
-
-fn policy(acl: &Acl, object: &Object<'_>, grantee: Grantee) -> Result<Uuid, Reply> {
-    let (given, name) = read_link(object, grantee)?;
+fn policy(acl: &Acl, Link { id: given, name }: &Link, grantee: Grantee) -> Result<Uuid, Reply> {
     if given.is_empty() {
-        let found = acl.policy_named(&name).map(|policy| policy.id);
+        let found = acl.policy_named(name).map(|policy| policy.id);
         return found.ok_or_else(|| invalid_request(format!("No such ACL policy with name {name:?}")));
     }
-    parse_id(&given).filter(|id| acl.policy(*id).is_some()).ok_or_else(|| match grantee {
+    parse_id(given).filter(|id| acl.policy(*id).is_some()).ok_or_else(|| match grantee {
         Grantee::Token { .. } => invalid_request(format!("No such ACL policy with ID {given:?}")),
         Grantee::Role => {
             invalid_request(format!("Failed to apply role upsert request: No such policy with ID: {given}"))
@@ -90,20 +65,17 @@ fn policy(acl: &Acl, object: &Object<'_>, grantee: Grantee) -> Result<Uuid, Repl
     })
 }
 
-fn role(acl: &Acl, object: &Object<'_>, grantee: Grantee) -> Result<Uuid, Reply> {
-    let (given, name) = read_link(object, grantee)?;
+fn role(acl: &Acl, Link { id: given, name }: &Link) -> Result<Uuid, Reply> {
     if given.is_empty() {
-        let found = acl.role_named(&name).map(|role| role.id);
+        let found = acl.role_named(name).map(|role| role.id);
         return found.ok_or_else(|| invalid_request(format!("No such ACL role with name {name:?}")));
     }
-    let found = parse_id(&given).filter(|id| acl.role(*id).is_some());
+    let found = parse_id(given).filter(|id| acl.role(*id).is_some());
     found.ok_or_else(|| invalid_request(format!("No such ACL role with ID {given:?}")))
 }
 
-fn service(object: &Object<'_>, grantee: Grantee) -> Result<ServiceIdentity, Reply> {
-    let service = object.string("ServiceName").map_err(field_error(grantee.kind()))?;
-    let datacenters = object.strings("Datacenters").map_err(field_error(grantee.kind()))?;
-
+fn service(given: &ServiceIdentityGiven, grantee: Grantee) -> Result<ServiceIdentity, Reply> {
+    let ServiceIdentityGiven { service_name: service, datacenters } = given.clone();
     if service.is_empty() {
         return Err(invalid_request(format!(
             "Service identity is missing the service name field on this {}",
@@ -120,11 +92,8 @@ fn service(object: &Object<'_>, grantee: Grantee) -> Result<ServiceIdentity, Rep
     Ok(ServiceIdentity { service, datacenters })
 }
 
-fn node(object: &Object<'_>, grantee: Grantee) -> Result<NodeIdentity, Reply> {
-    let text = |name| object.string(name).map_err(field_error(grantee.kind()));
-    let node = text("NodeName")?;
-    let datacenter = text("Datacenter")?;
-
+fn node(given: &NodeIdentityGiven, grantee: Grantee) -> Result<NodeIdentity, Reply> {
+    let NodeIdentityGiven { node_name: node, datacenter } = given.clone();
     let missing =
         |what| invalid_request(format!("Node identity is missing the {what} field on this {}", grantee.lowercase()));
     if node.is_empty() {
@@ -139,14 +108,10 @@ fn node(object: &Object<'_>, grantee: Grantee) -> Result<NodeIdentity, Reply> {
     Ok(NodeIdentity { node, datacenter })
 }
 
-fn template(object: &Object<'_>, grantee: Grantee) -> Result<TemplatedPolicy, Reply> {
-    let text = |name| object.string(name).map_err(field_error(grantee.kind()));
-    let given = text("TemplateID")?;
-    let name = text("TemplateName")?;
-    let datacenters = object.strings("Datacenters").map_err(field_error(grantee.kind()))?;
-
+fn template(given: &TemplatedPolicyGiven, grantee: Grantee) -> Result<TemplatedPolicy, Reply> {
+    let TemplatedPolicyGiven { template_id, template_name: name, datacenters, template_variables } = given.clone();
     let template = templates::named(&name)
-        .or_else(|| PolicyTemplate::ALL.into_iter().find(|template| template.id().to_string() == given));
+        .or_else(|| PolicyTemplate::ALL.into_iter().find(|template| template.id().to_string() == template_id));
     let Some(template) = template else {
         return Err(invalid_request(match grantee {
             _ if name.is_empty() => {
@@ -157,17 +122,16 @@ fn template(object: &Object<'_>, grantee: Grantee) -> Result<TemplatedPolicy, Re
         }));
     };
 
-    let variables = object.object("TemplateVariables").map_err(field_error(grantee.kind()))?;
     let invalid = |why: String| {
         invalid_request(match grantee {
             Grantee::Token { .. } => format!("validation error for templated policy {:?}: {why}", template.name()),
             Grantee::Role => format!("encountered role with invalid templated policy: {why}"),
         })
     };
-    let name = match &variables {
+    let name = match template_variables {
         _ if !template.takes_name() => String::new(),
         None => return Err(invalid("1 error occurred:\n\t* it needs a name in TemplateVariables\n\n".to_owned())),
-        Some(variables) => variables.string("Name").map_err(field_error(grantee.kind()))?,
+        Some(variables) => variables.name,
     };
     templates::check(template, &name).map_err(|error| invalid(error.to_string()))?;
     Ok(TemplatedPolicy { template, name, datacenters })

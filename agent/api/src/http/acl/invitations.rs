@@ -3,9 +3,8 @@
 use super::{is_ready_leader, parse_id, require_enabled};
 use crate::call::{Call, Plan, Reply, WriteAnswer};
 use crate::http::wire::enrolment::NewInvitation;
-use crate::http::{Context, decode_error, options, parse_body, wire};
+use crate::http::{Context, options, parse_body, wire};
 use lictor_base::boolean::parse_bool;
-use lictor_base::json::Object;
 use lictor_base::time::parse_duration;
 use lictor_catalog::acl::is_identity_name;
 use lictor_catalog::enrolment::{EnrolmentCommand, Invitation, Invitee};
@@ -103,8 +102,7 @@ pub(crate) fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan
     if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
-    let definition: InvitationDefinition =
-        Object::decode(&parse_body::<InvitationDefinition>(call)?).map_err(decode_error)?;
+    let definition: InvitationDefinition = parse_body(call)?;
     let invitation = definition.validate(context.unix_ms).map_err(|error| Reply::text(400, error.to_string()))?;
     if context.facts.config.auto_config.authorization.is_none() {
         return Err(Reply::text(409, "The servers enrol no agents: set auto_config.authorization.enabled on them"));

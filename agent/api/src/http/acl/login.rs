@@ -1,13 +1,13 @@
 //! `/v1/acl/login` and `/v1/acl/logout`: exchanges an external identity for a token, and deletes that token.
 
 use super::methods::{fields, interpolate_identity};
-use super::{body_error, invalid_request, is_ready_leader, parse_request, require_enabled, templates};
+use super::{body_error, invalid_request, is_ready_leader, require_enabled, templates};
 use crate::acl::{Identity, Principal, Validator};
 use crate::call::filter::Filter;
 use crate::call::{Call, Login, Plan, Reply, Shown, Verification, WriteAnswer};
 use crate::http::Context;
-use crate::http::openapi::acl::LoginRequest;
-use lictor_base::json::Object;
+use crate::http::handler::decode_body;
+use lictor_bodies::acl::LoginRequest;
 use lictor_catalog::acl::{PolicyTemplate, is_identity_name};
 use lictor_catalog::model::{BindingRule, Grants, NodeIdentity, ServiceIdentity, TemplatedPolicy, Token};
 use lictor_catalog::store::Acl;
@@ -19,12 +19,11 @@ pub(crate) fn login(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan,
         return Ok(Plan::Leader);
     }
 
-    let value = parse_request::<LoginRequest>(call)?;
-    let request: LoginRequest = Object::decode(&value).map_err(body_error)?;
+    let request: LoginRequest = decode_body(call).map_err(body_error)?;
     let acl = context.view.store.acl();
     let missing = || Reply::text(403, format!("ACL not found: auth method {:?} not found", request.auth_method));
     let method = Arc::clone(acl.method(&request.auth_method).ok_or_else(missing)?);
-    let login = Login { method, bearer: request.bearer_token.into(), meta: request.meta.unwrap_or_default() };
+    let login = Login { method, bearer: request.bearer_token.into(), meta: request.meta };
 
     let claims = match Validator::of(&login.method).map_err(|bad| invalid_request(bad.to_string()))? {
         Validator::Jwt(trust) if trust.source().is_none() => {

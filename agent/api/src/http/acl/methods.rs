@@ -2,22 +2,20 @@
 
 use super::tokens::TOKEN_TTL_MIN;
 use super::{
-    field_error, invalid_request, is_ready_leader, is_valid_name, parse_definition, parse_id, require_enabled,
-    require_present, templates,
+    invalid_request, is_ready_leader, is_valid_name, parse_definition, parse_id, require_enabled, require_present,
+    templates,
 };
 use crate::acl::{AuthMethodError, Identity, KubernetesConfigError, Validator};
 use crate::call::filter::Filter;
 use crate::call::filter::shape::{Fields, KUBERNETES_LOGIN, LOGIN};
 use crate::call::{Call, Plan, Reply, Shown, Verification, WriteAnswer};
-use crate::http::openapi::acl::{AuthMethodDefinition, BindingRuleDefinition};
 use crate::http::{Context, options};
-use lictor_base::json::Object;
 use lictor_base::time::format_duration;
+use lictor_bodies::acl::{AuthMethodDefinition, BindingRuleDefinition};
 use lictor_catalog::acl::is_identity_name;
 use lictor_catalog::model::{AuthMethod, BindingRule, InterpolationError, interpolate};
 use lictor_catalog::query::AclQuery;
 use lictor_catalog::{AclCommand, AclKey, AclRow, Command, Query};
-use serde_json::Value;
 use std::sync::Arc;
 
 const METHOD: &str = "AuthMethod";
@@ -41,11 +39,8 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan
         return Ok(Plan::Leader);
     }
 
-    let value = parse_definition::<AuthMethodDefinition>(call, METHOD)?;
-    let object = Object::of(&value).map_err(field_error(METHOD))?;
-    let string = |name| object.string(name).map_err(field_error(METHOD));
-
-    let given = string("Name")?;
+    let body: AuthMethodDefinition = parse_definition(call, METHOD)?;
+    let AuthMethodDefinition { name: given, token_locality: locality, config, display_name, description, .. } = body;
     if !name.is_empty() && !given.is_empty() && given != name {
         return Err(Reply::text(400, "AuthMethod Name in URL and payload do not match"));
     }
@@ -58,23 +53,21 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan
         return Err(invalid("invalid Name. Only alphanumeric characters, '-' and '_' are allowed".to_owned()));
     }
 
-    let kind = match (string("Type")?, context.view.store.acl().method(&name)) {
+    let kind = match (body.r#type, context.view.store.acl().method(&name)) {
         (kind, None) => kind,
         (kind, Some(old)) if kind.is_empty() || kind == old.kind => old.kind.clone(),
         _ => return Err(invalid_request("the Type field of an Auth Method is immutable")),
     };
-    let config = object.get("Config").unwrap_or(&Value::Null);
-    let validator = Validator::new(&kind, config);
+    let validator = Validator::new(&kind, &config);
     // Consul reports a wrong type before the other fields, and a wrong configuration after them.
     if let Err(bad @ AuthMethodError::Type) = &validator {
         return Err(invalid(bad.to_string()));
     }
 
-    let locality = string("TokenLocality")?;
     if !matches!(locality.as_str(), "" | "local" | "global") {
         return Err(invalid("TokenLocality should be one of 'local' or 'global'".to_owned()));
     }
-    let max_token_ttl = object.duration("MaxTokenTTL").map_err(field_error(METHOD))?.unwrap_or_default();
+    let max_token_ttl = body.max_token_ttl.or_zero();
     if !max_token_ttl.is_zero() && max_token_ttl < TOKEN_TTL_MIN {
         let ttl = format_duration(max_token_ttl);
         let min = format_duration(TOKEN_TTL_MIN);
@@ -93,8 +86,6 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan
         }
     };
 
-    let display_name = string("DisplayName")?;
-    let description = string("Description")?;
     let method =
         AuthMethod { name, kind, display_name, description, max_token_ttl, locality, config, ..AuthMethod::default() };
     let command = Command::Acl(AclCommand::Create(AclRow::Method(Arc::new(method))));
@@ -132,11 +123,8 @@ pub(crate) fn put_rule(context: &Context<'_>, call: &Call, text: &str) -> Result
         return Ok(Plan::Leader);
     }
 
-    let value = parse_definition::<BindingRuleDefinition>(call, RULE)?;
-    let object = Object::of(&value).map_err(field_error(RULE))?;
-    let string = |name| object.string(name).map_err(field_error(RULE));
-    let given = string("ID")?;
-    if !given.is_empty() && given != text {
+    let body: BindingRuleDefinition = parse_definition(call, RULE)?;
+    if !body.id.is_empty() && body.id != text {
         return Err(Reply::text(400, "BindingRule ID in URL and payload do not match"));
     }
 
@@ -148,7 +136,7 @@ pub(crate) fn put_rule(context: &Context<'_>, call: &Call, text: &str) -> Result
         Some(acl.binding(id).ok_or_else(|| invalid_request(format!("cannot find binding rule {text}")))?)
     };
 
-    let named = string("AuthMethod")?;
+    let named = body.auth_method;
     let method = match old {
         Some(old) if named.is_empty() => old.method.clone(),
         Some(old) if named != old.method => {
@@ -157,15 +145,14 @@ pub(crate) fn put_rule(context: &Context<'_>, call: &Call, text: &str) -> Result
         _ => named,
     };
 
-    let vars = object.object("BindVars").map_err(field_error(RULE))?;
     let rule = BindingRule {
         id: old.map(|old| old.id).unwrap_or_default(),
-        description: string("Description")?,
+        description: body.description,
         method,
-        selector: string("Selector")?,
-        kind: string("BindType")?,
-        name: string("BindName")?,
-        variable: vars.map(|vars| vars.string("Name")).transpose().map_err(field_error(RULE))?,
+        selector: body.selector,
+        kind: body.bind_type,
+        name: body.bind_name,
+        variable: body.bind_vars.map(|variables| variables.name),
         ..BindingRule::default()
     };
     validate_rule(context, &rule)?;

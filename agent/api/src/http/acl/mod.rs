@@ -22,15 +22,14 @@ pub mod templates;
 pub mod tokens;
 
 use super::Context;
-use super::handler::{BodyError, checked_json};
+use super::handler::{BodyError, decode_body};
 use super::route::Permission;
 use super::wire::UNKNOWN_TOKEN;
 use crate::acl::{Caller, PERMISSION_DENIED, TOKEN_NOT_FOUND, TokenError};
 use crate::call::{Call, Plan, Reply};
-use lictor_base::json::BadField;
 use lictor_catalog::acl::{Access, Resource, Right};
 use schemars::JsonSchema;
-use serde_json::Value;
+use serde::de::DeserializeOwned;
 use std::fmt::Display;
 use uuid::Uuid;
 
@@ -43,7 +42,6 @@ pub const MISSING_RULE: &str = "x-lictor-missing-rule";
 pub(super) const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
 /// The ids of built-in policies and tokens begin with this.
 const RESERVED_ID_PREFIX: &str = "00000000-0000-0000-0000-0000000000";
-const BODY_ERROR: &str = "Failed to decode request body";
 
 /// The response to a caller that lacks a permission.
 pub fn denied(caller: &Caller, right: &Right, permission: Permission) -> Reply {
@@ -83,21 +81,21 @@ fn is_ready_leader(context: &Context<'_>) -> Result<bool, Reply> {
 }
 
 /// Parses the body of a policy, role, token and so on. `kind` is Consul's name for it in errors.
-fn parse_definition<T: JsonSchema>(call: &Call, kind: &'static str) -> Result<Value, Reply> {
-    parse_with_prefix::<T>(call, &format!("{kind} decoding failed"))
+fn parse_definition<T: JsonSchema + DeserializeOwned>(call: &Call, kind: &'static str) -> Result<T, Reply> {
+    decode_body(call).map_err(|error| decoding_error(&format!("{kind} decoding failed"), error))
 }
 
-/// Parses any other body.
-fn parse_request<T: JsonSchema>(call: &Call) -> Result<Value, Reply> {
-    parse_with_prefix::<T>(call, BODY_ERROR)
+/// The response to any other body that does not decode.
+fn body_error(error: impl Into<BodyError>) -> Reply {
+    decoding_error("Failed to decode request body", error.into())
 }
 
-/// `prefix` begins the text of an error. The rest begins like one of Go's, because Consul's clients match on both.
-fn parse_with_prefix<T: JsonSchema>(call: &Call, prefix: &str) -> Result<Value, Reply> {
-    checked_json::<T>(call).map_err(|error| match error {
+/// `prefix` begins the text of the error. The rest begins like one of Go's, because Consul's clients match on both.
+fn decoding_error(prefix: &str, error: BodyError) -> Reply {
+    match error {
         BodyError::Empty | BodyError::UnknownField(_) => Reply::text(400, format!("{prefix}: {error}")),
         _ => unexpected_input(prefix, error),
-    })
+    }
 }
 
 fn unexpected_input(prefix: &str, cause: impl Display) -> Reply {
@@ -107,16 +105,6 @@ fn unexpected_input(prefix: &str, cause: impl Display) -> Reply {
 /// The response to a definition that does not decode.
 fn definition_error(kind: &'static str, cause: impl Display) -> Reply {
     unexpected_input(&format!("{kind} decoding failed"), cause)
-}
-
-/// The response to any other body that does not decode.
-fn body_error(cause: impl Display) -> Reply {
-    unexpected_input(BODY_ERROR, cause)
-}
-
-/// The response to a field of the wrong type.
-fn field_error(kind: &'static str) -> impl Fn(BadField) -> Reply {
-    move |bad| definition_error(kind, bad)
 }
 
 /// The response to a request that decodes but is invalid. Consul uses 500 for these.

@@ -1,16 +1,14 @@
 //! `/v1/acl/policy` and `/v1/acl/policies`: named sets of rules.
 
 use super::{
-    field_error, invalid_id_error, invalid_request, is_ready_leader, parse_definition, parse_id, require_enabled,
-    require_present,
+    invalid_id_error, invalid_request, is_ready_leader, parse_definition, parse_id, require_enabled, require_present,
 };
 use crate::acl::rules::Rules;
 use crate::call::{Call, Plan, Reply, Shown, WriteAnswer};
-use crate::http::handler::checked_object;
-use crate::http::openapi::acl::PolicyDefinition;
+use crate::http::handler::parse_document;
 use crate::http::wire::WirePolicy;
 use crate::http::{Context, options};
-use lictor_base::json::{BadField, Object};
+use lictor_bodies::acl::PolicyDefinition;
 use lictor_catalog::model::AclPolicy;
 use lictor_catalog::query::{AclBy, AclQuery};
 use lictor_catalog::{AclCommand, AclKey, AclRow, Command, Query};
@@ -49,9 +47,8 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan
         return Ok(Plan::Leader);
     }
 
-    let value = parse_definition::<PolicyDefinition>(call, KIND)?;
-    let object = Object::of(&value).map_err(field_error(KIND))?;
-    let given = object.string("ID").map_err(field_error(KIND))?;
+    let body: PolicyDefinition = parse_definition(call, KIND)?;
+    let given = &body.id;
     if text.is_empty() && !given.is_empty() {
         return Err(Reply::text(400, "Cannot specify the ID when creating a new policy"));
     }
@@ -59,7 +56,7 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan
         return Err(Reply::text(400, "Policy ID in URL and payload do not match"));
     }
 
-    let mut policy = decode(&object).map_err(field_error(KIND))?;
+    let mut policy = unparsed_policy(body);
     let acl = context.view.store.acl();
     let old = if text.is_empty() {
         None
@@ -89,21 +86,16 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan
 
 /// Validates the definition of a new policy, and returns it as a read would show it.
 pub fn normalize(body: &Value) -> Result<Value, Reply> {
-    let policy = decode(&checked_object::<PolicyDefinition>(body)?).map_err(field_error(KIND))?;
+    let policy = unparsed_policy(parse_document(body)?);
     check_name(&policy.name, None)?;
     parse_rules(&policy)?;
     Ok(json!(WirePolicy::from(&policy)))
 }
 
 /// The policy without its id and its parsed rules.
-fn decode(object: &Object<'_>) -> Result<AclPolicy, BadField> {
-    Ok(AclPolicy {
-        name: object.string("Name")?,
-        text: object.string("Rules")?,
-        description: object.string("Description")?,
-        datacenters: object.strings("Datacenters")?,
-        ..AclPolicy::default()
-    })
+fn unparsed_policy(body: PolicyDefinition) -> AclPolicy {
+    let PolicyDefinition { name, rules: text, description, datacenters, .. } = body;
+    AclPolicy { name, text, description, datacenters, ..AclPolicy::default() }
 }
 
 fn parse_rules(policy: &AclPolicy) -> Result<Rules, Reply> {

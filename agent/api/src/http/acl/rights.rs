@@ -3,10 +3,11 @@
 use super::{parse_id, require_enabled};
 use crate::acl::Principal;
 use crate::call::{Call, Plan, Reply};
-use crate::http::openapi::acl::AclQuestion;
+use crate::http::handler::checked_json;
 use crate::http::wire::UNKNOWN_TOKEN;
 use crate::http::{Context, wire};
 use lictor_base::json::Object;
+use lictor_bodies::acl::AclQuestion;
 use lictor_catalog::Authorizer as _;
 use lictor_catalog::acl::{Access, Resource, Right};
 use lictor_catalog::model::{AclPolicy, Token};
@@ -30,7 +31,7 @@ pub(in crate::http) struct Decision {
 
 pub(crate) fn authorize(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
-    let body = super::parse_request::<AclQuestion>(call)?;
+    let body = checked_json::<AclQuestion>(call).map_err(super::body_error)?;
     let questions = body.as_array().map(Vec::as_slice).unwrap_or_default();
     if questions.len() > QUESTIONS_MAX {
         return Err(Reply::text(400, format!("Refusing to process more than {QUESTIONS_MAX} authorizations at once")));
@@ -108,7 +109,6 @@ fn parse_permission(resource: &str, access: &str) -> Result<(Resource, Access), 
 
 fn decide(context: &Context<'_>, question: AclQuestion) -> Result<Decision, Reply> {
     let AclQuestion { resource, segment, access } = question;
-    let segment = segment.unwrap_or_default();
     let (of, wanted) = parse_permission(&resource, &access)?;
     let allow = context.speaker.may.allows(wanted, of, if of.has_names() { &segment } else { "" });
     Ok(Decision { resource, segment, access, allow })

@@ -2,20 +2,18 @@
 
 use super::grants::{self, Grantee};
 use super::{
-    field_error, invalid_request, is_ready_leader, is_valid_name, parse_definition, parse_id, require_enabled,
-    require_present,
+    invalid_request, is_ready_leader, is_valid_name, parse_definition, parse_id, require_enabled, require_present,
 };
 use crate::call::{Call, Plan, Reply, Shown, WriteAnswer};
-use crate::http::handler::checked_object;
-use crate::http::openapi::acl::RoleDefinition;
+use crate::http::handler::parse_document;
 use crate::http::wire::WireRole;
 use crate::http::{Context, options};
-use lictor_base::json::{Object, same};
+use lictor_bodies::acl::{RoleDefinition, TokenDefinition};
 use lictor_catalog::model::AclRole;
 use lictor_catalog::query::{AclBy, AclQuery, Linked};
 use lictor_catalog::store::Acl;
 use lictor_catalog::{AclCommand, AclKey, AclRow, Command, Query};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -47,10 +45,8 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan
         return Ok(Plan::Leader);
     }
 
-    let value = parse_definition::<RoleDefinition>(call, KIND)?;
-    let object = Object::of(&value).map_err(field_error(KIND))?;
-    let given = object.string("ID").map_err(field_error(KIND))?;
-    if !given.is_empty() && given != text {
+    let body: RoleDefinition = parse_definition(call, KIND)?;
+    if !body.id.is_empty() && body.id != text {
         return Err(Reply::text(400, "Role ID in URL and payload do not match"));
     }
 
@@ -62,29 +58,24 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan
         Some(acl.role(id).ok_or_else(|| invalid_request(format!("cannot find role {text}")))?.id)
     };
 
-    let row = AclRow::Role(Arc::new(AclRole { id: role_id.unwrap_or_default(), ..decode(acl, &object)? }));
+    let row = AclRow::Role(Arc::new(AclRole { id: role_id.unwrap_or_default(), ..validate(acl, body)? }));
     let command = if role_id.is_some() { AclCommand::Update(row) } else { AclCommand::Create(row) };
     Ok(Plan::Write(Command::Acl(command), WriteAnswer::Acl(Shown::Plain)))
 }
 
 /// Validates the definition of a role, and returns it as a read would show it. Its policies are only names.
 pub fn normalize(body: &Value) -> Result<Value, Reply> {
-    let object = checked_object::<RoleDefinition>(body)?;
-    let links = object.objects("Policies").map_err(field_error(KIND))?;
-    let links = links.iter().map(|link| Ok((Uuid::nil(), link.string("Name")?)));
-    let policies = links.collect::<Result<_, _>>().map_err(field_error(KIND))?;
-
-    let fields = object.iter().filter(|(name, _)| !same(name, "Policies"));
-    let unlinked = Map::from_iter(fields.map(|(name, value)| (name.to_owned(), value.clone())));
-    let role = Arc::new(decode(&Acl::default(), &Object::from(&unlinked))?);
+    let mut body: RoleDefinition = parse_document(body)?;
+    let policies = body.policies.drain(..).map(|link| (Uuid::nil(), link.name)).collect();
+    let role = Arc::new(validate(&Acl::default(), body)?);
     let linked = Linked { row: AclRow::Role(Arc::clone(&role)), policies, roles: Vec::new() };
     Ok(json!(WireRole::of(&role, &linked)))
 }
 
 /// The role without its id.
-fn decode(acl: &Acl, object: &Object<'_>) -> Result<AclRole, Reply> {
-    let string = |name| object.string(name).map_err(field_error(KIND));
-    let name = string("Name")?;
+fn validate(acl: &Acl, body: RoleDefinition) -> Result<AclRole, Reply> {
+    let RoleDefinition { name, description, policies, service_identities, node_identities, templated_policies, .. } =
+        body;
     if name.is_empty() {
         return Err(invalid_request("Invalid Role: no Name is set"));
     }
@@ -93,8 +84,10 @@ fn decode(acl: &Acl, object: &Object<'_>) -> Result<AclRole, Reply> {
         return Err(invalid_request(format!("Invalid Role: {why}")));
     }
 
-    let grants = grants::read(acl, object, Grantee::Role)?;
-    Ok(AclRole { name, description: string("Description")?, grants, ..AclRole::default() })
+    let given =
+        TokenDefinition { policies, service_identities, node_identities, templated_policies, ..Default::default() };
+    let grants = grants::read(acl, &given, Grantee::Role)?;
+    Ok(AclRole { name, description, grants, ..AclRole::default() })
 }
 
 pub(crate) fn delete(context: &Context<'_>, _: &Call, text: &str) -> Result<Plan, Reply> {

@@ -1,12 +1,12 @@
 //! `/v1/acl/templated-policies` and those below it: built-in templates from which policies are generated.
 
 use super::grants::ALLOWED_CHARACTERS;
-use super::{body_error, parse_request, require_enabled, require_present};
+use super::{body_error, require_enabled, require_present};
 use crate::call::{Call, Plan, Reply};
 use crate::http::Context;
-use crate::http::openapi::acl::Variables;
+use crate::http::handler::decode_body;
 use crate::http::wire::{self, WirePolicy, WireTemplate};
-use lictor_base::json::Object;
+use lictor_bodies::acl::Variables;
 use lictor_catalog::acl::PolicyTemplate;
 use lictor_catalog::model::{AclPolicy, Grants, TemplatedPolicy};
 use std::collections::BTreeMap;
@@ -36,8 +36,7 @@ pub(crate) fn preview(context: &Context<'_>, call: &Call, name: &str) -> Result<
     let unknown = || Reply::text(400, format!("templated policy {name:?} does not exist"));
     let template = named(require_present(name, "templated policy Name")?).ok_or_else(unknown)?;
 
-    let body = parse_request::<Variables>(call)?;
-    let given = Object::of(&body).and_then(|object| object.string("Name")).map_err(body_error)?;
+    let Variables { name: given } = decode_body(call).map_err(body_error)?;
     check(template, &given).map_err(|why| {
         Reply::text(400, format!("validation error for templated policy: {:?}: {why}", template.name()))
     })?;

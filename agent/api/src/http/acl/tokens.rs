@@ -2,22 +2,23 @@
 
 use super::grants::{self, Grantee};
 use super::{
-    RESERVED_ID_PREFIX, ZERO_TIME, field_error, id_parameter, invalid_request, is_ready_leader, parse_definition,
-    parse_id, require_enabled, require_present,
+    RESERVED_ID_PREFIX, ZERO_TIME, id_parameter, invalid_request, is_ready_leader, parse_definition, parse_id,
+    require_enabled, require_present,
 };
 use crate::acl::{Principal, digest};
 use crate::call::{Call, Consistency, Plan, Reply, Shown, WriteAnswer};
-use crate::http::openapi::acl::{BootstrapRequest, TokenDefinition};
+use crate::http::handler::decode_body;
 use crate::http::wire::{self, UNKNOWN_TOKEN, WireExpanded};
 use crate::http::{Context, answer, options};
-use lictor_base::json::Object;
+use lictor_base::json::decode_field;
 use lictor_base::time::{format_duration, parse_duration};
+use lictor_bodies::Span;
+use lictor_bodies::acl::{BootstrapRequest, TokenDefinition};
 use lictor_catalog::model::{AclPolicy, Grants, Secret, Token, TokenSpelling};
 use lictor_catalog::query::{AclQuery, Linked, WantedTokens};
 use lictor_catalog::store::Acl;
 use lictor_catalog::{AclCommand, AclKey, AclRow, Command, Query};
 use lictor_config::DownPolicy;
-use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
@@ -106,40 +107,35 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan
     if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
-    let value = parse_definition::<TokenDefinition>(call, KIND)?;
-    let object = Object::of(&value).map_err(field_error(KIND))?;
+    let body = parse_definition(call, KIND)?;
     let acl = context.view.store.acl();
     let command = if text.is_empty() {
-        AclCommand::Create(new_token(context, acl, &object)?)
+        AclCommand::Create(new_token(context, acl, body)?)
     } else {
-        AclCommand::Update(AclRow::Token(Arc::new(updated_token(context, acl, &object, text)?)))
+        AclCommand::Update(AclRow::Token(Arc::new(updated_token(context, acl, body, text)?)))
     };
     Ok(Plan::Write(Command::Acl(command), WriteAnswer::Acl(Shown::Plain)))
 }
 
-fn new_token(context: &Context<'_>, acl: &Acl, object: &Object<'_>) -> Result<AclRow, Reply> {
-    let string = |name| object.string(name).map_err(field_error(KIND));
-    let written_accessor = string("AccessorID")?;
-    let secret = string("SecretID")?;
-    let accessor = client_chosen_id(acl, &written_accessor, "AccessorID")?;
-    client_chosen_id(acl, &secret, "SecretID")?;
-    if !string("AuthMethod")?.is_empty() {
+fn new_token(context: &Context<'_>, acl: &Acl, body: TokenDefinition) -> Result<AclRow, Reply> {
+    let accessor = client_chosen_id(acl, &body.accessor, "AccessorID")?;
+    client_chosen_id(acl, &body.secret, "SecretID")?;
+    if !body.auth_method.is_empty() {
         return Err(invalid_request("AuthMethod field is disallowed outside of login"));
     }
 
-    let local = object.boolean("Local").map_err(field_error(KIND))?;
     let token = Token {
         accessor: accessor.unwrap_or_default(),
-        secret: Secret::from(secret),
-        description: string("Description")?,
-        grants: grants::read(acl, object, Grantee::Token { local })?,
-        local,
+        secret: Secret::from(body.secret.clone()),
+        description: body.description.clone(),
+        grants: grants::read(acl, &body, Grantee::Token { local: body.local })?,
+        local: body.local,
         created_ms: context.unix_ms,
-        expires_ms: expiry(object, context.unix_ms)?,
+        expires_ms: expiry(&body, context.unix_ms)?,
         ..Token::default()
     };
-    let spelling =
-        TokenSpelling { accessor: written_accessor, creation: String::new(), expiry: expiration_time(object)? };
+    let expiry = expiration_time(&body).to_owned();
+    let spelling = TokenSpelling { accessor: body.accessor, creation: String::new(), expiry };
     Ok(spelled(token, spelling))
 }
 
@@ -177,16 +173,14 @@ fn client_chosen_id(acl: &Acl, text: &str, name: &str) -> Result<Option<Uuid>, R
 }
 
 /// When a token expires, as Unix time in ms.
-fn expiry(object: &Object<'_>, now_ms: u64) -> Result<Option<u64>, Reply> {
-    let time = expiration_time(object)?;
-    if let Some(negated) = object.get("ExpirationTTL").and_then(Value::as_str).and_then(|text| text.strip_prefix('-'))
+fn expiry(body: &TokenDefinition, now_ms: u64) -> Result<Option<u64>, Reply> {
+    if let Some(negated) = body.expiration_ttl.as_str().and_then(|text| text.strip_prefix('-'))
         && let Ok(span) = parse_duration(negated)
     {
         return Err(invalid_request(format!("Token Expiration TTL '-{}' should be > 0", format_duration(span))));
     }
 
-    let ttl = object.duration("ExpirationTTL").map_err(field_error(KIND))?.filter(|ttl| !ttl.is_zero());
-    let expires_at_ms = match (ttl, time.as_str()) {
+    let expires_at_ms = match (expiration_ttl(body)?, expiration_time(body)) {
         (None, "") => return Ok(None),
         (Some(ttl), "") => now_ms.saturating_add(u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX)),
         (Some(_), _) => return Err(invalid_request("Token Expiration TTL and Expiration Time cannot both be set")),
@@ -206,9 +200,14 @@ fn expiry(object: &Object<'_>, now_ms: u64) -> Result<Option<u64>, Reply> {
 }
 
 /// `ExpirationTime`; empty if there is none.
-fn expiration_time(object: &Object<'_>) -> Result<String, Reply> {
-    let text = object.string("ExpirationTime").map_err(field_error(KIND))?;
-    Ok(if text == ZERO_TIME { String::new() } else { text })
+fn expiration_time(body: &TokenDefinition) -> &str {
+    if body.expiration_time == ZERO_TIME { "" } else { &body.expiration_time }
+}
+
+fn expiration_ttl(body: &TokenDefinition) -> Result<Option<Duration>, Reply> {
+    decode_field("ExpirationTTL", &body.expiration_ttl)
+        .map(Span::non_zero)
+        .map_err(|bad| super::definition_error(KIND, bad))
 }
 
 fn parse_expiration(text: &str) -> Result<u64, Reply> {
@@ -218,35 +217,32 @@ fn parse_expiration(text: &str) -> Result<u64, Reply> {
 }
 
 /// An existing token with a new description and grants. Its secret, expiry and locality are immutable.
-fn updated_token(context: &Context<'_>, acl: &Acl, object: &Object<'_>, text: &str) -> Result<Token, Reply> {
+fn updated_token(context: &Context<'_>, acl: &Acl, body: TokenDefinition, text: &str) -> Result<Token, Reply> {
     let accessor = parse_id(text).ok_or_else(|| invalid_request("AccessorID is not a valid UUID"))?;
-    let string = |name| object.string(name).map_err(field_error(KIND));
-    let given = string("AccessorID")?;
-    if !given.is_empty() && !given.eq_ignore_ascii_case(text) {
+    if !body.accessor.is_empty() && !body.accessor.eq_ignore_ascii_case(text) {
         return Err(Reply::text(400, "Token Accessor ID in URL and payload do not match"));
     }
 
     let old = acl.token(accessor).filter(|token| !token.has_expired(context.unix_ms));
     let old = old.ok_or_else(|| invalid_request(format!("Cannot find token {text:?}")))?;
 
-    let secret = string("SecretID")?;
+    let secret = &body.secret;
     // Earlier releases stored a secret in lower case, whatever its client wrote.
-    if !secret.is_empty() && digest(&secret) != old.digest && digest(&secret.to_lowercase()) != old.digest {
+    if !secret.is_empty() && digest(secret) != old.digest && digest(&secret.to_lowercase()) != old.digest {
         return Err(invalid_request("Changing a token's SecretID is not permitted"));
     }
-    if object.boolean("Local").map_err(field_error(KIND))? != old.local {
+    if body.local != old.local {
         return Err(invalid_request(format!("Cannot toggle local mode of {text}")));
     }
-    let time = expiration_time(object)?;
-    let given_ms = if time.is_empty() { old.expires_ms } else { Some(parse_expiration(&time)?) };
-    let ttl = object.duration("ExpirationTTL").map_err(field_error(KIND))?.filter(|ttl| !ttl.is_zero());
+    let time = expiration_time(&body);
+    let given_ms = if time.is_empty() { old.expires_ms } else { Some(parse_expiration(time)?) };
     // Times are shown in whole seconds.
-    if ttl.is_some() || given_ms.map(|ms| ms / 1000) != old.expires_ms.map(|ms| ms / 1000) {
+    if expiration_ttl(&body)?.is_some() || given_ms.map(|ms| ms / 1000) != old.expires_ms.map(|ms| ms / 1000) {
         return Err(invalid_request(format!("Cannot change expiration time of {text}")));
     }
 
-    let grants = grants::read(acl, object, Grantee::Token { local: old.local })?;
-    Ok(Token { description: string("Description")?, grants, ..(**old).clone() })
+    let grants = grants::read(acl, &body, Grantee::Token { local: old.local })?;
+    Ok(Token { description: body.description, grants, ..(**old).clone() })
 }
 
 /// Creates a token with the grants of another.
@@ -255,9 +251,7 @@ pub(crate) fn clone(context: &Context<'_>, call: &Call, text: &str) -> Result<Pl
         return Ok(Plan::Leader);
     }
 
-    let value = parse_definition::<TokenDefinition>(call, KIND)?;
-    let object = Object::of(&value).map_err(field_error(KIND))?;
-    let description = object.string("Description").map_err(field_error(KIND))?;
+    let TokenDefinition { description, .. } = parse_definition(call, KIND)?;
 
     let found = parse_id(text).and_then(|accessor| context.view.store.acl().token(accessor));
     let old = found.filter(|token| !token.has_expired(context.unix_ms)).ok_or_else(unknown_token)?;
@@ -295,12 +289,8 @@ pub(crate) fn bootstrap(context: &Context<'_>, call: &Call, _: &str) -> Result<P
         return Ok(Plan::Leader);
     }
 
-    let prefix = "Request decoding failed";
-    let value =
-        if call.body.is_empty() { Value::Null } else { super::parse_with_prefix::<BootstrapRequest>(call, prefix)? };
-    let secret = Object::of(&value)
-        .and_then(|object| object.string("BootstrapSecret"))
-        .map_err(|bad| super::unexpected_input(prefix, bad))?;
+    let body = if call.body.is_empty() { Ok(BootstrapRequest::default()) } else { decode_body(call) };
+    let secret = body.map_err(|error| super::decoding_error("Request decoding failed", error))?.bootstrap_secret;
     if !secret.is_empty() && parse_id(&secret).is_none() {
         let whole = secret.len() == uuid::fmt::Hyphenated::LENGTH;
         let why = if whole { "uuid is improperly formatted" } else { "uuid string is wrong length" };

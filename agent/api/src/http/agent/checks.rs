@@ -2,10 +2,10 @@
 
 use crate::call::filter::shape;
 use crate::call::{AgentAction, Call, Plan, Reply};
-use crate::http::openapi::body::{CheckDefinition, CheckUpdate};
+use crate::http::handler::checked_json;
 use crate::http::wire::{self, WireCheck};
 use crate::http::{Context, decode_error, expansion, id_limit, options, parse_body};
-use lictor_base::json::Object;
+use lictor_bodies::check::{CheckDefinition, CheckUpdate};
 use lictor_catalog::acl::RecordingAuthorizer;
 use lictor_catalog::{Authorizer as _, Check, Query, Status};
 use lictor_local::Change;
@@ -29,8 +29,8 @@ pub(crate) fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, 
 }
 
 pub(crate) fn register(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    let spec =
-        CheckSpec::parse(&parse_body::<CheckDefinition>(call)?).map_err(|bad| Reply::text(400, bad.to_string()))?;
+    let body = checked_json::<CheckDefinition>(call).map_err(decode_error)?;
+    let spec = CheckSpec::parse(&body).map_err(|bad| Reply::text(400, bad.to_string()))?;
     id_limit::check(&spec.id, &spec.name, &spec.service_id)?;
     if let Some(service) = context.local.services.get(&*spec.service_id) {
         expansion::tags(context, service, 1)?;
@@ -78,8 +78,7 @@ fn noted(call: &Call, id: &str, status: Status) -> Plan {
 
 /// A report with the status in the body.
 pub(crate) fn update(_: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
-    let body = parse_body::<CheckUpdate>(call)?;
-    let CheckUpdate { status: word, output } = Object::decode(&body).map_err(decode_error)?;
+    let CheckUpdate { status: word, output } = parse_body(call)?;
     let status = Status::parse(&word).ok_or_else(|| Reply::text(400, format!("Invalid check status: '{word}'")))?;
-    Ok(Plan::local(Change::UpdateCheck { id: id.into(), status, output: output.unwrap_or_default() }))
+    Ok(Plan::local(Change::UpdateCheck { id: id.into(), status, output }))
 }

@@ -3,9 +3,10 @@
 use crate::acl::Permissions;
 use crate::call::filter::shape;
 use crate::call::{AgentAction, Blocking, Call, Composite, Consistency, Encoding, Plan, Read, Reply, Subject};
-use crate::http::openapi::body::ServiceDefinition;
+use crate::http::handler::checked_json;
 use crate::http::wire::{self, AgentService};
-use crate::http::{Context, expansion, id_limit, options, parse_body};
+use crate::http::{Context, decode_error, expansion, id_limit, options};
+use lictor_bodies::service::ServiceDefinition;
 use lictor_catalog::acl::{Access, RecordingAuthorizer, Resource};
 use lictor_catalog::model::ServiceKind;
 use lictor_catalog::shared_node::{CheckReplacement, is_shared_node};
@@ -53,7 +54,7 @@ pub(crate) fn show(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan,
 }
 
 pub(crate) fn register(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    let body = parse_body::<ServiceDefinition>(call)?;
+    let body = checked_json::<ServiceDefinition>(call).map_err(decode_error)?;
     expansion::registration(call, &body)?;
     let invalid = |bad: SpecError| Reply::text(400, bad.to_string());
     // The instances of the shared node are not where this server is.

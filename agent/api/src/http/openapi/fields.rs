@@ -100,14 +100,18 @@ fn is_default(scope: &Value) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Content, body as b};
+    use super::super::Content;
     use super::*;
     use crate::http::routes::ROUTES;
+    use lictor_bodies::connect::CertificateSettings;
+    use lictor_bodies::service::ServiceDefinition;
+    use lictor_bodies::session::SessionRequest;
+    use lictor_bodies::txn::Operation;
     use serde_json::json;
 
     #[test]
     fn what_nobody_reads_is_refused_by_name_where_consul_refuses_it() {
-        let service = |body: Value| check::<b::ServiceDefinition>(&body).map_err(|unknown| unknown.to_string());
+        let service = |body: Value| check::<ServiceDefinition>(&body).map_err(|unknown| unknown.to_string());
         let unknown = |name: &str| Err(format!("json: unknown field {name:?}"));
         assert_eq!(service(json!({"Name": "web", "Prot": 80})), unknown("Prot"));
         assert_eq!(service(json!({"Name": "web", "Check": {"TTL": "1s", "Script": "x"}})), unknown("Script"));
@@ -122,11 +126,11 @@ mod tests {
         }
         let scope = "json: unknown field \"Namespace\" - Namespaces are a Consul Enterprise feature";
         assert_eq!(service(json!({"Namespace": "team"})), Err(scope.to_owned()));
-        let session = |body: Value| check::<b::SessionRequest>(&body).is_ok();
+        let session = |body: Value| check::<SessionRequest>(&body).is_ok();
         assert!(session(json!({"Colour": "red"})) && !session(json!({"ServiceChecks": [{"Namespace": "team"}]})));
-        assert_eq!(check::<b::CertificateSettings>(&json!({"Config": {"Namespace": "admin"}})), Ok(()));
+        assert_eq!(check::<CertificateSettings>(&json!({"Config": {"Namespace": "admin"}})), Ok(()));
         let operations = json!([{"KV": {"Verb": "set", "Key": "a", "Valeu": "eA=="}}]);
-        assert_eq!(check::<b::Operation>(&operations), Err(UnknownFieldError::Field("Valeu".to_owned())));
+        assert_eq!(check::<Operation>(&operations), Err(UnknownFieldError::Field("Valeu".to_owned())));
     }
 
     #[test]

@@ -1,138 +1,142 @@
-//! The documents of the mesh. `lictor_catalog::mesh` defines them; here only their main fields are described.
+//! The schemas of the mesh's documents. `lictor_catalog::mesh` has their types, which Consul's rules for config entries
+//! decode. These schemas list only the main fields, and a test checks that the types have them.
 
-#![expect(dead_code, reason = "only the schemas of these types are used")]
-
-use schemars::JsonSchema;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// An object with the fields that Consul documents.
 pub(in crate::http) type Document = BTreeMap<String, Value>;
 
-/// A config entry. Its other fields, among them `Name`, depend on its kind.
-#[derive(JsonSchema)]
-#[schemars(rename_all = "PascalCase")]
-#[schemars(example = json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"}))]
-pub(in crate::http) struct ConfigEntry {
-    #[schemars(example = &"service-defaults")]
-    kind: String,
+lictor_bodies::schemas! {
+    pub(in crate::http) ConfigEntry = {
+        "description": "A config entry. Its other fields, among them `Name`, depend on its kind.",
+        "examples": [{"Kind": "service-defaults", "Name": "web", "Protocol": "http"}],
+        "type": "object",
+        "properties": {"Kind": {"type": "string", "examples": ["service-defaults"]}},
+        "required": ["Kind"],
+    };
+    pub(in crate::http) IntentionDefinition(generator) = {
+        "description": "Whether one service may connect to another.",
+        "examples": [{"SourceName": "web", "DestinationName": "db", "Action": "allow"}],
+        "type": "object",
+        "properties": {
+            "SourceName": {"type": ["string", "null"], "description": "Ignored if the request has the parameter `source`."},
+            "DestinationName": {
+                "type": ["string", "null"],
+                "description": "Ignored if the request has the parameter `destination`.",
+            },
+            "Action": {"type": ["string", "null"], "description": "`allow` or `deny`."},
+            "Permissions": {
+                "type": ["array", "null"],
+                "items": generator.subschema_for::<Document>(),
+                "description": "Rules for single requests, instead of an action.",
+            },
+            "Description": {"type": ["string", "null"]},
+        },
+    };
+    pub(in crate::http) ChainOverrides = {
+        "description": "Settings of one upstream that take precedence over config entries. Values are converted as those of \
+                        entries are.",
+        "examples": [{"OverrideProtocol": "http", "OverrideConnectTimeout": "2s"}],
+        "type": "object",
+        "properties": {
+            "OverrideProtocol": {"examples": ["http"]},
+            "OverrideConnectTimeout": {"examples": ["2s"]},
+            "OverrideMeshGateway": {"examples": [{"Mode": "none"}]},
+        },
+    };
+    pub(in crate::http) DiscoveryChain(generator) = {
+        "description": "The routers, splitters and resolvers between the name of a service and its instances.",
+        "type": "object",
+        "properties": {"Chain": generator.subschema_for::<Chain>()},
+        "required": ["Chain"],
+    };
+    Chain(generator) = {
+        "type": "object",
+        "properties": {
+            "ServiceName": {"type": "string"},
+            "Namespace": {"type": "string"},
+            "Partition": {"type": "string"},
+            "Datacenter": {"type": "string"},
+            "Default": {
+                "type": "boolean",
+                "description": "Whether this is the default chain, with no router, splitter or resolver entry applied.",
+            },
+            "Protocol": {"type": "string"},
+            "StartNode": {"type": "string"},
+            "Nodes": generator.subschema_for::<BTreeMap<String, ChainNode>>(),
+            "Targets": generator.subschema_for::<BTreeMap<String, ChainTarget>>(),
+            "AutoVirtualIPs": generator.subschema_for::<Vec<String>>(),
+            "ManualVirtualIPs": generator.subschema_for::<Vec<String>>(),
+        },
+        "required": [
+            "ServiceName", "Namespace", "Partition", "Datacenter", "Protocol", "StartNode", "Nodes", "Targets",
+            "AutoVirtualIPs", "ManualVirtualIPs",
+        ],
+    };
+    ChainNode(generator) = {
+        "type": "object",
+        "properties": {
+            "Type": {"type": "string", "description": "`router`, `splitter` or `resolver`."},
+            "Name": {"type": "string"},
+            "Routes": generator.subschema_for::<Option<Vec<Document>>>(),
+            "Splits": generator.subschema_for::<Option<Vec<Document>>>(),
+            "Resolver": generator.subschema_for::<Option<Resolver>>(),
+        },
+        "required": ["Type", "Name"],
+    };
+    Resolver(generator) = {
+        "type": "object",
+        "properties": {
+            "ConnectTimeout": {"type": "string"},
+            "Default": {"type": "boolean"},
+            "Target": {"type": "string"},
+            "Failover": generator.subschema_for::<Option<Document>>(),
+        },
+        "required": ["ConnectTimeout", "Target"],
+    };
+    ChainTarget(generator) = {
+        "type": "object",
+        "properties": {
+            "ConnectTimeout": {"type": "string"},
+            "ID": {"type": "string"},
+            "Service": {"type": "string"},
+            "ServiceSubset": {"type": ["string", "null"]},
+            "Namespace": {"type": "string"},
+            "Partition": {"type": "string"},
+            "Datacenter": {"type": "string"},
+            "MeshGateway": generator.subschema_for::<Document>(),
+            "Subset": generator.subschema_for::<Document>(),
+            "TransparentProxy": generator.subschema_for::<Document>(),
+            "SNI": {"type": "string"},
+            "Name": {"type": "string"},
+        },
+        "required": ["ConnectTimeout", "ID", "Service", "Namespace", "Partition", "MeshGateway", "Subset", "TransparentProxy"],
+    };
 }
 
-/// Whether one service may connect to another.
-#[derive(JsonSchema)]
-#[schemars(rename = "IntentionDefinition", rename_all = "PascalCase")]
-#[schemars(example = json!({"SourceName": "web", "DestinationName": "db", "Action": "allow"}))]
-pub(in crate::http) struct Intention {
-    /// Ignored if the request has the parameter `source`.
-    source_name: Option<String>,
-    /// Ignored if the request has the parameter `destination`.
-    destination_name: Option<String>,
-    /// `allow` or `deny`.
-    action: Option<String>,
-    /// Rules for single requests, instead of an action.
-    permissions: Option<Vec<Document>>,
-    description: Option<String>,
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lictor_catalog::mesh;
+    use schemars::JsonSchema;
+    use serde::de::DeserializeOwned;
 
-/// Settings of one upstream that take precedence over config entries. Values are converted as those of entries are.
-#[derive(JsonSchema)]
-#[schemars(rename_all = "PascalCase")]
-#[schemars(example = json!({"OverrideProtocol": "http", "OverrideConnectTimeout": "2s"}))]
-pub(in crate::http) struct ChainOverrides {
-    #[schemars(example = &"http")]
-    override_protocol: Option<Value>,
-    #[schemars(example = &"2s")]
-    override_connect_timeout: Option<Value>,
-    #[schemars(example = json!({"Mode": "none"}))]
-    override_mesh_gateway: Option<Value>,
-}
+    fn assert_fields_exist<S: JsonSchema, T: DeserializeOwned>() {
+        let schema = schemars::schema_for!(S).to_value();
+        let names = schema["properties"].as_object().unwrap().keys().map(String::as_str);
+        let document = Value::from_iter(names.chain(["Misspelt"]).map(|name| (name, Value::Null)));
+        let (_, unknown) = lictor_notation::weak::decode::<T>(&document).unwrap();
+        assert_eq!(Vec::from_iter(unknown.iter().map(|field| field.key)), ["Misspelt"], "{}", S::schema_name());
+    }
 
-/// The routers, splitters and resolvers between the name of a service and its instances.
-#[derive(JsonSchema)]
-#[schemars(rename_all = "PascalCase")]
-pub(in crate::http) struct DiscoveryChain {
-    chain: Chain,
-}
-
-#[derive(JsonSchema)]
-#[schemars(rename_all = "PascalCase")]
-struct Chain {
-    service_name: String,
-    namespace: String,
-    partition: String,
-    datacenter: String,
-    /// Whether this is the default chain, with no router, splitter or resolver entry applied.
-    #[schemars(skip_serializing_if = "std::ops::Not::not")]
-    default: bool,
-    protocol: String,
-    start_node: String,
-    nodes: BTreeMap<String, ChainNode>,
-    targets: BTreeMap<String, ChainTarget>,
-    #[schemars(rename = "AutoVirtualIPs")]
-    auto_virtual_ips: Vec<String>,
-    #[schemars(rename = "ManualVirtualIPs")]
-    manual_virtual_ips: Vec<String>,
-}
-
-#[derive(JsonSchema)]
-#[schemars(rename_all = "PascalCase")]
-struct ChainNode {
-    /// `router`, `splitter` or `resolver`.
-    r#type: String,
-    name: String,
-    #[schemars(skip_serializing_if = "Option::is_none")]
-    routes: Option<Vec<Document>>,
-    #[schemars(skip_serializing_if = "Option::is_none")]
-    splits: Option<Vec<Document>>,
-    #[schemars(skip_serializing_if = "Option::is_none")]
-    resolver: Option<Resolver>,
-}
-
-#[derive(JsonSchema)]
-#[schemars(rename_all = "PascalCase")]
-struct Resolver {
-    connect_timeout: String,
-    #[schemars(skip_serializing_if = "std::ops::Not::not")]
-    default: bool,
-    target: String,
-    #[schemars(skip_serializing_if = "Option::is_none")]
-    failover: Option<Document>,
-}
-
-#[derive(JsonSchema)]
-#[schemars(rename_all = "PascalCase")]
-struct ChainTarget {
-    connect_timeout: String,
-    #[schemars(rename = "ID")]
-    id: String,
-    service: String,
-    #[schemars(skip_serializing_if = "Option::is_none")]
-    service_subset: Option<String>,
-    namespace: String,
-    partition: String,
-    #[schemars(skip_serializing_if = "String::is_empty")]
-    datacenter: String,
-    mesh_gateway: Document,
-    subset: Document,
-    transparent_proxy: Document,
-    #[schemars(rename = "SNI", skip_serializing_if = "String::is_empty")]
-    sni: String,
-    #[schemars(skip_serializing_if = "String::is_empty")]
-    name: String,
-}
-
-/// One config entry, or a list of them.
-#[derive(JsonSchema)]
-#[schemars(untagged)]
-pub(in crate::http) enum ConfigEntries {
-    One(Document),
-    List(Vec<Document>),
-}
-
-/// `{}`, or with `cas` whether the entry was deleted.
-#[derive(JsonSchema)]
-#[schemars(untagged)]
-pub(in crate::http) enum EntryDeletion {
-    Done(Document),
-    Matched(bool),
+    #[test]
+    fn the_catalog_has_every_described_field() {
+        assert_fields_exist::<IntentionDefinition, mesh::Intention>();
+        assert_fields_exist::<ChainOverrides, mesh::ChainOverrides>();
+        assert_fields_exist::<Chain, mesh::Chain>();
+        assert_fields_exist::<ChainNode, mesh::ChainNode>();
+        assert_fields_exist::<Resolver, mesh::ChainResolver>();
+        assert_fields_exist::<ChainTarget, mesh::ChainTarget>();
+    }
 }

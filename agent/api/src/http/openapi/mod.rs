@@ -1,20 +1,19 @@
 //! `/v1/openapi.json`: the OpenAPI 3.1 description of the API, generated from the table of routes that serves it.
 //!
 //! Each route describes its purpose, parameters and responses ([`Doc`]). The parameters are defined in [`param`]. Responses
-//! are described by the types that are serialised, and requests by the types in [`body`].
+//! are described by the types that are serialised, and requests by the types of [`lictor_bodies`], which are decoded.
 //! [`fields`] refuses requests with unknown fields.
 //!
 //! One extension tells clients what to rely on: `x-refused` on a parameter is the status for a value that does not
 //! match its schema, or that names nothing. Without it, any value is accepted.
 
-pub mod acl;
-pub mod body;
 pub(super) mod document;
 pub mod fields;
 pub(super) mod mesh;
 pub mod param;
 #[cfg(test)]
 mod tests;
+pub(super) mod unions;
 
 use param::Param;
 use schemars::generate::{Contract, SchemaSettings};

@@ -5,10 +5,6 @@ use super::responses::{ACL_DISABLED, INVALID_REQUEST, NOT_FOUND, TRUE};
 use crate::call::Method;
 use crate::http::acl;
 use crate::http::audit::Target;
-use crate::http::openapi::acl::{
-    AclQuestion, AgentTokenGiven, AuthMethodDefinition, BindingRuleDefinition, BootstrapRequest, LoginRequest,
-    PolicyDefinition, RoleDefinition, TokenDefinition, Variables,
-};
 use crate::http::openapi::{json, list, one, param, words};
 use crate::http::properties::Property::{AtPrimary, CopiedRead, CopiedWrite, InConsul, OneAgent, Routine};
 use crate::http::route::Permission::{Filtered, Open, Own, Read, Write};
@@ -16,6 +12,10 @@ use crate::http::route::ServedBy::Catalog;
 use crate::http::route::{Body, Route};
 use crate::http::wire::{
     WireBinding, WireExpanded, WireMethod, WirePolicy, WirePolicyListed, WireRole, WireTemplate, WireToken,
+};
+use lictor_bodies::acl::{
+    AclQuestion, AgentTokenGiven, AuthMethodDefinition, BindingRuleDefinition, BootstrapRequest, LoginRequest,
+    PolicyDefinition, RoleDefinition, TokenDefinition, Variables,
 };
 use lictor_catalog::acl::Resource;
 use std::collections::BTreeMap;

@@ -9,13 +9,16 @@ use crate::call::{Method, Plan};
 use crate::http::agent::health::Fare;
 use crate::http::agent::identity::{Identity, Version};
 use crate::http::audit::Target;
-use crate::http::openapi::{PEM, TEXT, body, json, list, one, param, words};
+use crate::http::openapi::{PEM, TEXT, json, list, one, param, words};
 use crate::http::properties::Property::{AnyId, InstanceHealth, NeedsGossip, OneAgent, Registration, Routine};
 use crate::http::route::Permission::{Filtered, Open, Read, Write};
 use crate::http::route::ServedBy::{Agent, Catalog};
 use crate::http::route::{Body, Route};
 use crate::http::wire::{AgentService, Leaf, Metrics, WireCheck, WireMember, WireRoots, WireTransition};
 use crate::http::{agent, connect};
+use lictor_bodies::check::{CheckDefinition, CheckUpdate};
+use lictor_bodies::connect::Connection;
+use lictor_bodies::service::ServiceDefinition;
 use lictor_catalog::acl::Resource;
 use lictor_core::order::Reloaded;
 use serde_json::Value;
@@ -114,7 +117,7 @@ pub(super) const SERVICES: &[Route] = &[
     agent_put("/v1/agent/service/register", Filtered, Body::Json, agent::services::register)
         .says("Registers a service of this agent, with its checks", &[param::REGISTER], &[])
         .audits_write(Target::named("service"))
-        .reads(json::<body::ServiceDefinition>())
+        .reads(json::<ServiceDefinition>())
         .or(&[REGISTRATION_FAILED])
         .with(&[Registration]),
     agent_put("/v1/agent/service/deregister/{id}", Filtered, Body::None, agent::services::deregister)
@@ -133,7 +136,7 @@ pub(super) const SERVICES: &[Route] = &[
     agent_put("/v1/agent/check/register", Filtered, Body::Json, agent::checks::register)
         .says("Registers a check of this agent", &[], &[])
         .audits_write(Target::named("check"))
-        .reads(json::<body::CheckDefinition>())
+        .reads(json::<CheckDefinition>())
         .or(&[words(404, "There is no such service."), REGISTRATION_FAILED])
         .with(&[Registration]),
     agent_put("/v1/agent/check/deregister/{check}", Filtered, Body::None, agent::checks::deregister)
@@ -175,7 +178,7 @@ pub(super) const SERVICES: &[Route] = &[
         .with(&[Registration, Routine]),
     agent_put("/v1/agent/check/update/{check}", Filtered, Body::Json, agent::checks::update)
         .says("Reports the status of a TTL check", &[], &[])
-        .reads(json::<body::CheckUpdate>())
+        .reads(json::<CheckUpdate>())
         .or(TTL_ERRORS)
         .with(&[Registration, Routine]),
     get("/v1/agent/connect/ca/roots", Open, Catalog, connect::cached_roots).says(
@@ -192,7 +195,7 @@ pub(super) const SERVICES: &[Route] = &[
         method: Method::Post,
         ..agent_put("/v1/agent/connect/authorize", Filtered, Body::Json, connect::authorize)
             .says("Whether a client may connect to a service", &[], one::<connect::Verdict>())
-            .reads(json::<body::Connection>())
+            .reads(json::<Connection>())
             .with(&[Routine])
     },
     get("/v1/agent/health/service/id/{id}", Filtered, Agent, agent::health::by_id)

@@ -5,7 +5,7 @@ use super::responses::{INVALID_REQUEST, NOT_FOUND, TRUE};
 use crate::call::Method;
 use crate::http::audit::Target;
 use crate::http::openapi::mesh::Document;
-use crate::http::openapi::{body, json, list, one, param, words};
+use crate::http::openapi::{json, list, one, param, words};
 use crate::http::properties::Property::{
     AnyId, ChangesDns, ClientCache, DcInBody, Dependency, Discovery, IgnoresDc, ManyNodes, NoRefresh, OneNode, Routine,
     SameEverywhere, ServerCache, Urgent,
@@ -15,6 +15,7 @@ use crate::http::route::ServedBy::Catalog;
 use crate::http::route::{Body, Route};
 use crate::http::wire::{CatalogService, NodeList, NodeMap, WireNode, WirePlace};
 use crate::http::{catalog, coordinate, mesh};
+use lictor_bodies::catalog::{CoordinateUpdate, Deregistration, Registration};
 use lictor_catalog::acl::Resource;
 use std::collections::BTreeMap;
 
@@ -72,13 +73,13 @@ pub(super) const WRITES: &[Route] = &[
     catalog_write(Method::Put, "/v1/catalog/register", Filtered, Body::Json, catalog::register)
         .says("Registers a node, a service on it and checks", &[param::DATACENTER], TRUE)
         .audits_write(Target::Registration)
-        .reads(json::<body::Registration>())
+        .reads(json::<Registration>())
         .or(&[INVALID_REQUEST])
         .with(&[Urgent, ChangesDns, DcInBody, IgnoresDc]),
     catalog_write(Method::Put, "/v1/catalog/deregister", Filtered, Body::Json, catalog::deregister)
         .says("Removes a service, a check or a whole node from the catalog", &[param::DATACENTER], TRUE)
         .audits_deletion(Target::Deregistration)
-        .reads(json::<body::Deregistration>())
+        .reads(json::<Deregistration>())
         .or(&[INVALID_REQUEST])
         .with(&[Urgent, ChangesDns, DcInBody, IgnoresDc]),
     catalog_write(Method::Delete, "/v1/catalog/instances/{id}", Filtered, Body::None, catalog::remove_instance)
@@ -110,7 +111,7 @@ pub(super) const COORDINATES: &[Route] = &[
         .or(&[NOT_FOUND]),
     catalog_write(Method::Put, "/v1/coordinate/update", Filtered, Body::Json, coordinate::update)
         .says("Sets the coordinate of a node", &[param::DATACENTER], &[])
-        .reads(json::<body::CoordinateUpdate>())
+        .reads(json::<CoordinateUpdate>())
         .or(&[INVALID_REQUEST])
         .with(&[DcInBody, Routine]),
 ];

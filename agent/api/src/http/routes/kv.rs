@@ -4,24 +4,27 @@ use super::entries::{catalog_write, get};
 use super::responses::{INVALID_REQUEST, NOT_FOUND, ROLLED_BACK, STALE_SEQUENCER, TRUE};
 use crate::call::Method;
 use crate::http::audit::Target;
-use crate::http::openapi::{BYTES, TEXT, body, json, list, one, param};
+use crate::http::openapi::unions::{Keys, Written};
+use crate::http::openapi::{BYTES, TEXT, json, list, one, param};
 use crate::http::properties::Property::{ChangesDns, CreatesSession, InConsul, NoIndex, Repeatable, Routine, Urgent};
 use crate::http::route::Permission::Filtered;
 use crate::http::route::ServedBy::Catalog;
 use crate::http::route::{Body, Route};
 use crate::http::wire::{WireId, WireSequencer, WireSession, WireTxn};
 use crate::http::{kv, lock, session, txn};
+use lictor_bodies::session::SessionRequest;
+use lictor_bodies::txn::Operation;
 
 pub(super) const KEYS: &[Route] = &[
     get("/v1/kv/{key}", Filtered, Catalog, kv::get)
-        .says("A key, or all keys with this prefix", &[param::READ, param::KEYS], &[json::<body::Keys<'_>>(), TEXT])
+        .says("A key, or all keys with this prefix", &[param::READ, param::KEYS], &[json::<Keys>(), TEXT])
         .or(&[NOT_FOUND])
         .with(&[NoIndex, InConsul]),
     catalog_write(Method::Put, "/v1/kv/{key}", Filtered, Body::KvValue, kv::put)
         .says(
             "Writes a key, and acquires or releases its lock; `false` if a condition is not met",
             &[param::KEY_PUT],
-            one::<body::Written>(),
+            one::<Written>(),
         )
         .audits_write(Target::Key)
         .may_read(BYTES)
@@ -46,7 +49,7 @@ pub(super) const SESSIONS: &[Route] = &[
     catalog_write(Method::Put, "/v1/session/create", Filtered, Body::Json, session::create)
         .says("Creates a session, which can hold locks", &[param::DATACENTER], one::<WireId>())
         .audits_write(Target::named("session"))
-        .may_read(json::<Option<body::SessionRequest>>())
+        .may_read(json::<Option<SessionRequest>>())
         .or(&[INVALID_REQUEST])
         .with(&[Urgent, InConsul, CreatesSession]),
     catalog_write(Method::Put, "/v1/session/destroy/{session}", Filtered, Body::None, session::destroy)
@@ -72,6 +75,6 @@ pub(super) const TRANSACTIONS: &[Route] =
     &[catalog_write(Method::Put, "/v1/txn", Filtered, Body::Transaction, txn::put)
         .says("Applies several operations, all or none", &[param::CONSISTENCY, param::FENCE], one::<WireTxn<'_>>())
         .audits_write(Target::Transaction)
-        .reads(json::<Vec<body::Operation>>())
+        .reads(json::<Vec<Operation>>())
         .or(&[ROLLED_BACK])
         .with(&[ChangesDns])];

@@ -5,10 +5,9 @@ use super::responses::{BAD_PARAMETER, EMPTY_LIST, INVALID_REQUEST, NOT_FOUND, TR
 use crate::call::Method;
 use crate::http::audit::Target;
 use crate::http::mesh::intentions;
-use crate::http::openapi::mesh::{
-    ChainOverrides, ConfigEntries, ConfigEntry, DiscoveryChain, Document, EntryDeletion, Intention,
-};
-use crate::http::openapi::{PEM, body, json, list, one, param};
+use crate::http::openapi::mesh::{ChainOverrides, ConfigEntry, DiscoveryChain, Document, IntentionDefinition};
+use crate::http::openapi::unions::{ConfigEntries, EntryDeletion};
+use crate::http::openapi::{PEM, json, list, one, param};
 use crate::http::properties::Property::{
     AtPrimary, CopiedRead, CopiedWrite, IgnoresDc, MeshCache, NoIndex, OnlyReads, Routine, ServerCache,
 };
@@ -17,6 +16,7 @@ use crate::http::route::ServedBy::Catalog;
 use crate::http::route::{Body, Route};
 use crate::http::wire::{Allowed, Leaf, WireConfiguration, WireId, WireRoots};
 use crate::http::{connect, mesh};
+use lictor_bodies::connect::{CertificateSettings, SigningRequest};
 use lictor_catalog::acl::Resource;
 use std::collections::BTreeMap;
 
@@ -57,7 +57,7 @@ pub(super) const CONFIG: &[Route] = &[
     catalog_write(Method::Post, "/v1/connect/intentions", Filtered, Body::Json, intentions::create)
         .says("Creates an intention with an ID", &[param::DATACENTER], one::<WireId>())
         .audits_write(Target::Intention)
-        .reads(json::<Intention>())
+        .reads(json::<IntentionDefinition>())
         .or(&[INVALID_REQUEST])
         .with(&[IgnoresDc, AtPrimary, CopiedWrite]),
     get("/v1/connect/intentions/exact", Filtered, Catalog, intentions::get)
@@ -67,7 +67,7 @@ pub(super) const CONFIG: &[Route] = &[
     catalog_write(Method::Put, "/v1/connect/intentions/exact", Filtered, Body::Json, intentions::put)
         .says("Creates or replaces an intention", &[param::DATACENTER, param::INTENTION_CHECK], TRUE)
         .audits_write(Target::ExactIntention)
-        .reads(json::<Intention>())
+        .reads(json::<IntentionDefinition>())
         .or(&[INVALID_REQUEST])
         .with(&[IgnoresDc, AtPrimary, CopiedWrite]),
     catalog_write(Method::Delete, "/v1/connect/intentions/exact", Filtered, Body::None, intentions::delete)
@@ -94,7 +94,7 @@ pub(super) const CONFIG: &[Route] = &[
     catalog_write(Method::Put, "/v1/connect/intentions/{intention}", Filtered, Body::Json, intentions::update)
         .says("Replaces the intention with this ID", &[param::DATACENTER], one::<WireId>())
         .audits_write(Target::Intention)
-        .reads(json::<Intention>())
+        .reads(json::<IntentionDefinition>())
         .or(&[INVALID_REQUEST])
         .with(&[IgnoresDc, AtPrimary, CopiedWrite]),
     catalog_write(Method::Delete, "/v1/connect/intentions/{intention}", Filtered, Body::None, intentions::delete_by_id)
@@ -136,11 +136,11 @@ pub(super) const CA: &[Route] = &[
         connect::set_configuration,
     )
     .says("Replaces the settings of the CA, and its root if they name another one", &[param::DATACENTER], &[])
-    .reads(json::<body::CertificateSettings>())
+    .reads(json::<CertificateSettings>())
     .or(&[INVALID_REQUEST])
     .with(&[AtPrimary]),
     catalog_write(Method::Put, "/v1/internal/connect/sign", Filtered, Body::Json, connect::sign)
         .says("Signs a certificate of a service, on behalf of an agent", &[], one::<Leaf>())
-        .reads(json::<body::SigningRequest>())
+        .reads(json::<SigningRequest>())
         .with(&[Routine]),
 ];

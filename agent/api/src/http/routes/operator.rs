@@ -3,7 +3,8 @@
 use super::entries::{agent_put, catalog_write, get, keyring_write};
 use super::responses::{ACL_DISABLED, INVALID_REQUEST, KEYRING_FAILED, RESTORE_FAILURES, TRUE};
 use crate::call::Method;
-use crate::http::openapi::{ARCHIVE, body, json, list, one, param, shape, words};
+use crate::http::answer::Success;
+use crate::http::openapi::{ARCHIVE, json, list, one, param, shape, words};
 use crate::http::properties::Property::{FromWan, NeedsGossip, NoIndex, Urgent};
 use crate::http::route::Permission::{Filtered, Open, Read, Write};
 use crate::http::route::ServedBy::{Agent, Catalog};
@@ -11,6 +12,7 @@ use crate::http::route::{Body, Route};
 use crate::http::wire::WithQueryMeta;
 use crate::http::wire::restore::RestoreSummary;
 use crate::http::{acl, autopilot, bridge, keyring, operator, servers, snapshot, status, usage, wan};
+use lictor_bodies::operator::{AutopilotSettings, GossipKey};
 use lictor_catalog::acl::Resource;
 use lictor_core::order::RecoveryPlan;
 
@@ -75,7 +77,7 @@ pub(super) const CLUSTER: &[Route] = &[
         Body::None,
         operator::transfer_leader,
     )
-    .says("Transfers leadership to another server", &[param::TRANSFER_LEADER], one::<body::Success>())
+    .says("Transfers leadership to another server", &[param::TRANSFER_LEADER], one::<Success>())
     .or(&[words(500, "No other server can become the leader.")])
     .with(&[Urgent]),
     catalog_write(
@@ -85,7 +87,7 @@ pub(super) const CLUSTER: &[Route] = &[
         Body::None,
         operator::transfer_leader,
     )
-    .says("Transfers leadership to another server", &[param::TRANSFER_LEADER], one::<body::Success>())
+    .says("Transfers leadership to another server", &[param::TRANSFER_LEADER], one::<Success>())
     .or(&[words(500, "No other server can become the leader.")])
     .with(&[Urgent]),
     get("/v1/operator/keyring", Read(Resource::Keyring), Agent, keyring::list)
@@ -98,17 +100,17 @@ pub(super) const CLUSTER: &[Route] = &[
         .with(&[Urgent, NeedsGossip, FromWan]),
     keyring_write(Method::Post)
         .says("Installs a gossip key on all members", &[param::KEYRING], &[])
-        .reads(json::<body::GossipKey>())
+        .reads(json::<GossipKey>())
         .or(&[KEYRING_FAILED])
         .with(&[Urgent, NeedsGossip, FromWan]),
     keyring_write(Method::Put)
         .says("Encrypts gossip with an installed key from now on", &[param::KEYRING], &[])
-        .reads(json::<body::GossipKey>())
+        .reads(json::<GossipKey>())
         .or(&[KEYRING_FAILED])
         .with(&[Urgent, NeedsGossip, FromWan]),
     keyring_write(Method::Delete)
         .says("Removes a gossip key from all members", &[param::KEYRING], &[])
-        .reads(json::<body::GossipKey>())
+        .reads(json::<GossipKey>())
         .or(&[KEYRING_FAILED])
         .with(&[Urgent, NeedsGossip, FromWan]),
     get("/v1/operator/autopilot/configuration", Read(Resource::Operator), Catalog, autopilot::configuration)
@@ -122,7 +124,7 @@ pub(super) const CLUSTER: &[Route] = &[
         autopilot::set_configuration,
     )
     .says("Changes the settings of autopilot", &[param::SETTINGS], TRUE)
-    .reads(json::<Option<body::AutopilotSettings>>())
+    .reads(json::<Option<AutopilotSettings>>())
     .with(&[Urgent]),
     get("/v1/operator/autopilot/health", Read(Resource::Operator), Catalog, autopilot::health)
         .says("The health of each server", &[param::ALLOW_STALE], one::<autopilot::HealthReport<'_>>())

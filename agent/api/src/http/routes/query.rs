@@ -4,7 +4,7 @@ use super::entries::{catalog_write, get};
 use super::responses::{INVALID_REQUEST, NOT_FOUND};
 use crate::call::Method;
 use crate::http::audit::Target;
-use crate::http::openapi::{body, json, list, one, param};
+use crate::http::openapi::{json, list, one, param};
 use crate::http::prepared;
 use crate::http::properties::Property::{
     ChangesDns, ClientCache, CopiedRead, CopiedWrite, Failover, NoRefresh, ServerCache,
@@ -13,6 +13,7 @@ use crate::http::route::Permission::Filtered;
 use crate::http::route::ServedBy::Catalog;
 use crate::http::route::{Body, Route};
 use crate::http::wire::{WireExecuted, WireExplained, WireId, WireQuery, WithQueryMeta};
+use lictor_bodies::query::QueryDefinition;
 
 const PREPARED_QUERY: Target = Target::named("prepared-query");
 
@@ -20,7 +21,7 @@ pub(super) const ROUTES: &[Route] = &[
     catalog_write(Method::Post, "/v1/query", Filtered, Body::Json, prepared::create)
         .says("Creates a prepared query", &[param::DATACENTER], one::<WireId>())
         .audits_write(PREPARED_QUERY)
-        .reads(json::<body::QueryDefinition>())
+        .reads(json::<QueryDefinition>())
         .or(&[INVALID_REQUEST])
         .with(&[ChangesDns, CopiedWrite]),
     get("/v1/query", Filtered, Catalog, prepared::list)
@@ -33,7 +34,7 @@ pub(super) const ROUTES: &[Route] = &[
     catalog_write(Method::Put, "/v1/query/{query}", Filtered, Body::Json, prepared::update)
         .says("Replaces a prepared query", &[param::DATACENTER], &[])
         .audits_write(PREPARED_QUERY)
-        .reads(json::<body::QueryDefinition>())
+        .reads(json::<QueryDefinition>())
         .or(&[INVALID_REQUEST])
         .with(&[ChangesDns, CopiedWrite]),
     catalog_write(Method::Delete, "/v1/query/{query}", Filtered, Body::None, prepared::delete)

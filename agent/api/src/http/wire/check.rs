@@ -158,7 +158,7 @@ struct WireDefinition<'a> {
     #[serde(rename = "GRPCUseTLS", skip_serializing_if = "is_false")]
     grpc_use_tls: bool,
     #[serde(flatten)]
-    #[schemars(with = "crate::http::definition::Extra")]
+    #[schemars(with = "lictor_bodies::catalog::ProbeExtra")]
     extra: serde_json::Map<String, serde_json::Value>,
 }
 
