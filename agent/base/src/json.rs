@@ -197,13 +197,6 @@ impl<'a> Object<'a> {
         self.field(name).integer()
     }
 
-    /// # Errors
-    /// As [`Object::number`].
-    pub fn port(&self, name: &str) -> Result<u16, BadField> {
-        let number = self.number(name, u64::from(u16::MAX))?.unwrap_or_default();
-        Ok(u16::try_from(number).expect("bounded just above"))
-    }
-
     /// A Go duration string, or an integer of nanoseconds, which some languages write as `15.0`. An empty string is
     /// absent.
     ///
@@ -230,16 +223,6 @@ impl<'a> Object<'a> {
     pub fn objects(&self, name: &str) -> Result<Vec<Self>, BadField> {
         let of = |value| Self::of(value).map_err(|bad| bad.within(name, "a list of objects"));
         self.list(name)?.iter().map(of).collect()
-    }
-
-    /// # Errors
-    /// As [`Object::string`]. Keys are returned as written.
-    pub fn named_objects(&self, name: &str) -> Result<Vec<(&'a str, Self)>, BadField> {
-        let one = |(key, value)| {
-            let object = Self::of(value).map_err(|bad| bad.within(&format!("{name}.{key}"), "an object"))?;
-            Ok((key, object))
-        };
-        self.object(name)?.map_or_else(|| Ok(Vec::new()), |object| object.iter().map(one).collect())
     }
 
     /// # Errors
@@ -316,10 +299,13 @@ mod tests {
         assert_eq!(object.duration("Timeout"), Ok(Some(Duration::from_nanos(5))));
         assert_eq!(object.string("Token").as_deref(), Ok(""));
         assert_eq!(object.string_map("meta").expect("a map")["Key_A"], "v");
-        assert_eq!(object.port("Port").expect_err("too large").to_string(), "Port: 99999 is out of range 0 to 65535");
+        assert_eq!(
+            object.number("Port", 65535).expect_err("too large").to_string(),
+            "Port: 99999 is out of range 0 to 65535"
+        );
         for port in [json!(80.5), json!(80.0)] {
             let body = json!({"Port": port});
-            let text = Object::of(&body).expect("an object").port("Port").expect_err("a fraction").to_string();
+            let text = Object::of(&body).expect("an object").number("Port", 65535).expect_err("a fraction").to_string();
             assert_eq!(text, "Port: expected a whole number, got one with a fraction or an exponent");
         }
         assert_eq!(

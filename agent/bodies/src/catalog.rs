@@ -26,7 +26,8 @@ bodies! {
         node_meta: Pairs,
         service: Option<ServiceGiven>,
         check: Option<CheckGiven>,
-        checks: Vec<CheckGiven>,
+        // Boxed, so that a list of many `null`s takes little memory.
+        checks: Vec<Option<Box<CheckGiven>>>,
         #[serde(rename = "ID")]
         #[schemars(with = "Uuid")]
         id: String,
@@ -122,7 +123,7 @@ bodies! {
     #[schemars(!deny_unknown_fields)]
     struct ProbeTarget {
         #[schemars(with = "BTreeMap<String, Vec<String>>")]
-        header: Option<Map<String, Value>>,
+        header: Map<String, Value>,
         #[serde(rename = "HTTP")]
         http: String,
         method: String,
@@ -221,7 +222,7 @@ bodies! {
 }
 
 /// The definition of a check for an external monitor.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+#[derive(Clone, Default, PartialEq, Serialize, JsonSchema)]
 pub struct Probe {
     #[serde(flatten)]
     pub target: ProbeTarget,

@@ -29,9 +29,9 @@ bodies! {
         #[serde(rename = "TLSSkipVerify")]
         tls_skip_verify: bool,
         /// A program and its arguments.
-        args: Option<Vec<String>>,
+        args: Vec<String>,
         /// Another name of `Args`.
-        script_args: Option<Vec<String>>,
+        script_args: Vec<String>,
         alias_node: String,
         alias_service: String,
         #[serde(rename = "DockerContainerID")]
@@ -52,7 +52,7 @@ bodies! {
         body: String,
         shell: String,
         #[schemars(with = "BTreeMap<String, HeaderValues>")]
-        header: Option<Map<String, Value>>,
+        header: Map<String, Value>,
         disable_redirects: bool,
         #[serde(rename = "TCPUseTLS")]
         tcp_use_tls: bool,
@@ -96,23 +96,5 @@ bodies! {
         #[schemars(with = "Status")]
         status: String,
         output: String,
-    }
-}
-
-impl CheckDefinition {
-    /// Whether every field is absent, zero or false. Some clients send such a check with a service that has none.
-    pub fn is_blank(&self) -> bool {
-        let mut check = self.clone();
-        for span in
-            [&mut check.interval, &mut check.ttl, &mut check.timeout, &mut check.deregister_critical_service_after]
-        {
-            span.0.value = span.non_zero();
-            span.0.numeric = false;
-        }
-        check.h2ping_use_tls.take_if(|uses_tls| !*uses_tls);
-        if check.output_max_size == 0 {
-            check.output_max_size = Value::Null;
-        }
-        check == Self::default()
     }
 }

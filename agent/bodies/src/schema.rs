@@ -5,12 +5,13 @@ use serde_json::{Value, json};
 
 /// Defines bodies whose fields are public, in PascalCase, and not sent if they have their zero value. The server refuses
 /// unknown fields, unless a type has `#[schemars(!deny_unknown_fields)]`. `requires` lists the fields that the schema requires.
+/// No body implements `Debug`, since many have secrets.
 macro_rules! bodies {
     ($(
         $(#[$attribute:meta])*
         struct $name:ident $(requires $($required:literal),+)? { $($(#[$field_attribute:meta])* $field:ident: $type:ty,)* }
     )*) => {$(
-        #[derive(Clone, Debug, Default, PartialEq, serde::Deserialize, serde::Serialize, schemars::JsonSchema)]
+        #[derive(Clone, Default, PartialEq, serde::Deserialize, serde::Serialize, schemars::JsonSchema)]
         #[serde(rename_all = "PascalCase", deny_unknown_fields)]
         #[schemars(transform = $name::mark_required)]
         $(#[$attribute])*

@@ -48,7 +48,8 @@ bodies! {
         connect: ConnectGiven,
         token: String,
         check: Option<CheckDefinition>,
-        checks: Vec<Option<CheckDefinition>>,
+        // Boxed, so that a list of many `null`s takes little memory.
+        checks: Vec<Option<Box<CheckDefinition>>>,
     }
 
     /// The weight of an instance in DNS answers, by its status.

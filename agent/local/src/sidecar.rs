@@ -6,13 +6,12 @@ use super::spec::ServiceSpec;
 use super::state::{Key, Local};
 use crate::checks::{CheckSpec, Kind, SpecError, host_and_port};
 use crate::meta::InvalidService;
-use lictor_base::json::{Object, decode_field};
+use lictor_base::json::{Object, same};
 use lictor_bodies::check::CheckDefinition;
-use lictor_bodies::service::ServiceDefinition;
 use lictor_catalog::Service;
 use lictor_catalog::mesh::{Proxy, or};
 use lictor_catalog::model::{ServiceKind, folded};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -23,27 +22,35 @@ impl ServiceSpec {
     /// The sidecar in the definition that this service was read from. Its port is 0 if one is to be assigned.
     pub fn sidecar(&self, definition: &Value) -> Result<Option<Self>, SpecError> {
         let Some(connect) = Object::of(definition)?.object("Connect")? else { return Ok(None) };
-        let Some(block) = connect.get("SidecarService") else { return Ok(None) };
-        let mut given: ServiceDefinition = decode_field("SidecarService", block)?;
-        if !given.id.is_empty() {
+        let Some(given) = connect.object("SidecarService")? else {
+            return Ok(None);
+        };
+        if !given.string("ID")?.is_empty() {
             return Err(SpecError::Service(InvalidService::SidecarId));
         }
-        if !given.connect.sidecar_service.is_null() {
+        if given.object("Connect")?.is_some_and(|connect| connect.get("SidecarService").is_some()) {
             return Err(SpecError::Service(InvalidService::NestedSidecar));
         }
 
+        let proxy = self.sidecar_proxy(&given)?;
         let parent = &self.service;
-        let proxy = self.sidecar_proxy(&given.proxy.map(Value::Object).unwrap_or_default())?;
-        given.proxy = json!(proxy).as_object().cloned();
-        given.id = format!("{}{SUFFIX}", parent.id);
-        given.kind = ServiceKind::ConnectProxy.as_str().to_owned();
-        fill(&mut given.name, &format!("{}{SUFFIX}", parent.name));
-        fill(&mut given.address, &parent.address);
-        fill(&mut given.tags, &parent.tags);
-        fill(&mut given.meta, &parent.meta);
-        fill(&mut given.token, &self.token);
+        let mut fields: Map<String, Value> = given.iter().map(|(key, value)| (key.to_owned(), value.clone())).collect();
+        let mut set = |name: &str, value: Value, only_if_unset: bool| {
+            if !only_if_unset || given.get(name).is_none_or(is_unset) {
+                fields.retain(|key, _| !same(key, name));
+                fields.insert(name.to_owned(), value);
+            }
+        };
+        set("ID", json!(format!("{}{SUFFIX}", parent.id)), false);
+        set("Kind", json!(ServiceKind::ConnectProxy.as_str()), false);
+        set("Proxy", json!(proxy), false);
+        set("Name", json!(format!("{}{SUFFIX}", parent.name)), true);
+        set("Address", json!(parent.address), true);
+        set("Tags", json!(parent.tags), true);
+        set("Meta", json!(parent.meta), true);
+        set("Token", json!(self.token), true);
 
-        let mut sidecar = Self::from_definition(given).map_err(|error| match error {
+        let mut sidecar = Self::parse_sidecar(&fields.into()).map_err(|error| match error {
             SpecError::Meta(invalid) => SpecError::SidecarMeta(invalid),
             error => error,
         })?;
@@ -53,21 +60,29 @@ impl ServiceSpec {
         Ok(Some(sidecar.located(parent.extension.locality.as_ref())))
     }
 
-    fn sidecar_proxy(&self, block: &Value) -> Result<Proxy, SpecError> {
+    fn sidecar_proxy(&self, given: &Object<'_>) -> Result<Proxy, SpecError> {
         let invalid = |problem| SpecError::Service(InvalidService::Proxy(problem));
+        let block = given.get("Proxy").unwrap_or(&Value::Null);
         let mut proxy = Proxy::decode(block)
             .map(Proxy::with_upstream_types)
             .map_err(|error| invalid(format!("Proxy.{}: {}", error.path.unwrap_or_default(), error.cause)))?;
 
         let parent = &self.service;
-        fill(&mut proxy.destination_service_name, parent.name.as_str());
-        fill(&mut proxy.destination_service_id, parent.id.as_str());
+        let fill = |text: &mut String, default: &str| {
+            if text.is_empty() {
+                default.clone_into(text);
+            }
+        };
+        fill(&mut proxy.destination_service_name, &parent.name);
+        fill(&mut proxy.destination_service_id, &parent.id);
         if proxy.local_service_address.is_empty() && proxy.local_service_port == 0 {
             fill(&mut proxy.local_service_socket_path, &parent.socket_path);
         }
         if proxy.local_service_socket_path.is_empty() {
             fill(&mut proxy.local_service_address, "127.0.0.1");
-            fill(&mut proxy.local_service_port, &parent.port);
+            if proxy.local_service_port == 0 {
+                proxy.local_service_port = parent.port;
+            }
         }
 
         proxy.problems(ServiceKind::ConnectProxy).into_iter().next().map_or(Ok(proxy), |problem| Err(invalid(problem)))
@@ -109,11 +124,9 @@ pub(super) fn default_checks(sidecar: &Service, token: &str) -> Result<Vec<Check
     super::spec::inner_checks([listener, alias], sidecar, token)
 }
 
-/// Gives a field that is empty or zero its default.
-fn fill<T: ToOwned<Owned: Default + PartialEq> + ?Sized>(field: &mut T::Owned, default: &T) {
-    if *field == Default::default() {
-        default.clone_into(field);
-    }
+/// Go's client sends every field.
+fn is_unset(value: &Value) -> bool {
+    value == "" || value.as_array().is_some_and(Vec::is_empty) || value.as_object().is_some_and(Map::is_empty)
 }
 
 fn listening_address(sidecar: &Service) -> String {

@@ -4,6 +4,7 @@ use crate::checks::{CheckSpec, SpecError};
 use crate::extension;
 use crate::meta::{InvalidService, validate_meta, validate_weights};
 use lictor_base::json::{Object, decode_field};
+use lictor_base::time::parse_duration;
 use lictor_bodies::check::CheckDefinition;
 use lictor_bodies::service::{ServiceDefinition, WeightsGiven};
 use lictor_catalog::Service;
@@ -12,6 +13,7 @@ use lictor_catalog::model::{Connect, Locality, ServiceAddress, ServiceKind, Weig
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::time::Duration;
 
 /// A service definition from the API or a configuration file, validated.
 #[derive(Clone, Debug, PartialEq)]
@@ -39,15 +41,16 @@ impl ServiceSpec {
     /// # Errors
     /// [`SpecError`]; its text is what the API answers with 400.
     pub fn parse(definition: &Value) -> Result<Self, SpecError> {
-        let spec = Self::from_definition(Object::decode(definition)?)?;
+        let spec = Self::parse_sidecar(definition)?;
         if spec.needs_port() {
             return Err(SpecError::Service(InvalidService::NoPort("connect-proxy")));
         }
         Ok(spec)
     }
 
-    /// Validates a definition as [`Self::parse`] does, but a proxy may lack a port.
-    pub(super) fn from_definition(given: ServiceDefinition) -> Result<Self, SpecError> {
+    /// As [`Self::parse`], but a proxy may lack a port.
+    pub(super) fn parse_sidecar(definition: &Value) -> Result<Self, SpecError> {
+        let given: ServiceDefinition = Object::decode(definition)?;
         if given.name.is_empty() {
             return Err(SpecError::MissingServiceName);
         }
@@ -73,9 +76,12 @@ impl ServiceSpec {
         };
         validate(&service, &proxy.unwrap_or_default())?;
         let service = with_agent_defaults(service);
-        let single = given.check.filter(|check| !check.is_blank());
+        // Some clients send every field, including `"TTL": "0s"`. Unknown keys count, so that no misspelt check is dropped.
+        let has_values = |check: Object<'_>| !check.iter().all(|(_, value)| is_blank(value));
+        let has_check = Object::of(definition)?.object("Check")?.is_some_and(has_values);
+        let several = given.checks.into_iter().flatten().map(|check| *check);
         let checks =
-            inner_checks(single.into_iter().chain(given.checks.into_iter().flatten()), &service, &given.token)?;
+            inner_checks(given.check.filter(|_| has_check).into_iter().chain(several), &service, &given.token)?;
         let mut warnings = name_warnings(&service);
         warnings.extend(
             proxy_problems(&service).iter().map(|problem| format!("Proxy {:?} will not work: {problem}", service.id)),
@@ -195,6 +201,17 @@ pub(super) fn inner_checks(
         check.sign_warnings();
     }
     Ok(checks)
+}
+
+/// Whether a value equals that of an absent field.
+fn is_blank(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Bool(flag) => !flag,
+        Value::Number(number) => number.as_f64() == Some(0.0),
+        Value::String(text) => text.is_empty() || parse_duration(text) == Ok(Duration::ZERO),
+        Value::Array(_) | Value::Object(_) => false,
+    }
 }
 
 /// Warns of names that DNS cannot ask for; they still work over HTTP.
@@ -337,5 +354,19 @@ mod tests {
         let paths = r#"the exposed path "/a" and the exposed path "/b" both use port 2"#;
         assert_eq!(proxy_problems(&service), [paths, r#"the public listener and the upstream "db" both use port 1"#]);
         assert_eq!(proxy_problems(&Service { address: "192.0.2.1".into(), ..service }), [paths]);
+    }
+
+    #[test]
+    fn a_sidecar_takes_blocks_and_empty_values_but_no_misspelt_check() {
+        let sidecar = |block: Value| {
+            let body = json!({"Name": "a", "Port": 1, "Tags": ["t"], "Connect": {"SidecarService": block}});
+            ServiceSpec::parse(&body).expect("a service").sidecar(&body)
+        };
+        let blocks = json!({"Proxy": [{"LocalServicePort": 2}, {"Mode": "direct"}], "Meta": [], "Tags": ""});
+        let service = sidecar(blocks).expect("accepted").expect("a sidecar").service;
+        assert_eq!(service.tags, ["t"]);
+        assert_eq!(Proxy::of(&service).expect("a proxy").local_service_port, 2);
+        let refused = sidecar(json!({"Check": {"Htp": "http://a"}})).expect_err("refused");
+        assert_eq!(refused.to_string(), "Invalid check: TTL must be > 0 for TTL checks");
     }
 }

@@ -6,7 +6,7 @@ use lictor_catalog::model::CheckDefinition;
 use serde_json::Value;
 
 pub(super) fn read(Probe { target, extra }: Probe) -> Result<CheckDefinition, BadField> {
-    let header = target.header.iter().flatten().map(|(name, values)| Ok((name.clone(), decode_field(name, values)?)));
+    let header = target.header.iter().map(|(name, values)| Ok((name.clone(), decode_field(name, values)?)));
     let mut definition = CheckDefinition {
         http: target.http,
         header: header.collect::<Result<_, BadField>>()?,

@@ -74,7 +74,8 @@ impl From<Bad> for Reply {
 /// The command that a registration's body asks for.
 pub(super) fn register(context: &Context<'_>, call: &Call, body: Registration) -> Result<Register, Reply> {
     options::here_by(context, call, &body.datacenter)?;
-    let lacks_status = Vec::from_iter(body.check.iter().chain(&body.checks).map(|check| check.status.is_empty()));
+    let given = body.check.iter().map(Some).chain(body.checks.iter().map(Option::as_deref));
+    let lacks_status = Vec::from_iter(given.map(|check| check.is_none_or(|check| check.status.is_empty())));
     let mut register = validate(body)?;
 
     let store = &context.view.store;
@@ -158,10 +159,11 @@ pub(super) fn deregister(body: Deregistration) -> Result<Deregister, Bad> {
 fn read_register(body: Registration) -> Result<Register, Bad> {
     let Registration { node, address, tagged_addresses, node_meta: meta, skip_node_update, .. } = body;
     let service = body.service.map(read_service).transpose()?;
-    let checks = body.check.into_iter().chain(body.checks).map(read_check).collect::<Result<_, _>>()?;
+    let several = body.checks.into_iter().map(|check| *check.unwrap_or_default());
+    let checks = body.check.into_iter().chain(several).map(read_check).collect::<Result<_, _>>()?;
     // A missing name is reported before a bad id, as in Consul.
-    let id = if node.is_empty() { String::new() } else { body.id };
-    let node = read_node(NodeGiven { id, node, address, tagged_addresses, meta, ..NodeGiven::default() })?;
+    let id = if node.is_empty() { None } else { node_id(&body.id)? };
+    let node = Node { id, name: node.into(), address, tagged_addresses, meta, ..Node::default() };
     complete(Register { node, skip_node_update, service, checks })
 }
 

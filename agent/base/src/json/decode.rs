@@ -25,7 +25,7 @@ pub struct GoDuration {
 }
 
 impl<'a> Object<'a> {
-    /// Decodes an object into a struct. Fields are read in the order of their declaration, an absent one has its zero
+    /// Decodes an object into a struct or a tuple, and no other type. Fields are read in the order of their declaration, an absent one has its zero
     /// value, and unknown keys are ignored. Each part of a tuple is read from the same object. serde's `default`, `alias`
     /// and `flatten` are not supported.
     ///
@@ -183,7 +183,7 @@ mod tests {
             let body = Object::of(value)?;
             Ok((
                 body.string("NodeName")?,
-                body.port("Port")?,
+                body.number("Port", 65535)?.unwrap_or_default(),
                 body.strings("Tags")?,
                 body.string_map("Meta")?,
                 body.duration("Delay")?,
@@ -194,7 +194,7 @@ mod tests {
             for value in values.as_array().expect("a list") {
                 let value = json!({key: value});
                 let derived = Object::decode(&value)
-                    .map(|body: Body| (body.node_name, body.port, body.tags, body.meta, body.delay.value));
+                    .map(|body: Body| (body.node_name, u64::from(body.port), body.tags, body.meta, body.delay.value));
                 assert_eq!(
                     derived.map_err(|error| error.to_string()),
                     by_hand(&value).map_err(|error| error.to_string()),

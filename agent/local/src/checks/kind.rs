@@ -68,30 +68,36 @@ pub enum Kind {
 
 impl Kind {
     /// The kind that the fields name; `None` when they name none, in which case only a TTL makes a valid check.
-    pub(super) fn of(given: CheckDefinition) -> Result<Option<Self>, BadField> {
-        let tls = TlsOptions { server_name: given.tls_server_name, skip_verify: given.tls_skip_verify };
-        let args = given.args.filter(|args| !args.is_empty()).or(given.script_args).unwrap_or_default();
-        let header = parse_header(&given.header.unwrap_or_default())?;
+    pub(super) fn of(given: &CheckDefinition) -> Result<Option<Self>, BadField> {
+        let tls = TlsOptions { server_name: given.tls_server_name.clone(), skip_verify: given.tls_skip_verify };
+        let args = if given.args.is_empty() { &given.script_args } else { &given.args }.clone();
+        let header = parse_header(&given.header)?;
 
         let kind = if !given.alias_node.is_empty() || !given.alias_service.is_empty() {
-            Self::Alias { node: given.alias_node, service: given.alias_service }
+            Self::Alias { node: given.alias_node.clone(), service: given.alias_service.clone() }
         } else if !args.is_empty() && !given.docker_container_id.is_empty() {
-            Self::Docker { container: given.docker_container_id, shell: given.shell, args }
+            Self::Docker { container: given.docker_container_id.clone(), shell: given.shell.clone(), args }
         } else if !args.is_empty() {
             Self::Script(ScriptCheck { args })
         } else if !given.http.is_empty() {
-            let CheckDefinition { http: url, method, body, disable_redirects, .. } = given;
-            Self::Http(HttpCheck { url, method, header, body, disable_redirects, tls })
+            Self::Http(HttpCheck {
+                url: given.http.clone(),
+                method: given.method.clone(),
+                header,
+                body: given.body.clone(),
+                disable_redirects: given.disable_redirects,
+                tls,
+            })
         } else if !given.tcp.is_empty() {
-            Self::Tcp(TcpCheck { address: given.tcp, use_tls: given.tcp_use_tls, tls })
+            Self::Tcp(TcpCheck { address: given.tcp.clone(), use_tls: given.tcp_use_tls, tls })
         } else if !given.udp.is_empty() {
-            Self::Udp(UdpCheck { address: given.udp })
+            Self::Udp(UdpCheck { address: given.udp.clone() })
         } else if !given.grpc.is_empty() {
-            Self::Grpc { target: given.grpc, use_tls: given.grpc_use_tls, tls }
+            Self::Grpc { target: given.grpc.clone(), use_tls: given.grpc_use_tls, tls }
         } else if !given.h2ping.is_empty() {
-            Self::H2ping { target: given.h2ping, use_tls: given.h2ping_use_tls.unwrap_or(true), tls }
+            Self::H2ping { target: given.h2ping.clone(), use_tls: given.h2ping_use_tls.unwrap_or(true), tls }
         } else if !given.os_service.is_empty() {
-            Self::OsService(given.os_service)
+            Self::OsService(given.os_service.clone())
         } else {
             return Ok(None);
         };
@@ -317,7 +323,7 @@ mod tests {
     use serde_json::json;
 
     fn kind(body: &Value) -> Kind {
-        Kind::of(lictor_base::json::Object::decode(body).unwrap()).unwrap().unwrap()
+        Kind::of(&lictor_base::json::Object::decode(body).unwrap()).unwrap().unwrap()
     }
 
     fn output(text: &str, total: u64) -> CapturedOutput {

@@ -197,7 +197,7 @@ impl CheckSpec {
             word => Some(Status::parse(word).ok_or(bad_status)?),
         };
         let mut interval = given.interval.or_zero();
-        let kind = kind_of(Kind::of(given.clone())?, interval, given.ttl.or_zero())?.with_expect(given.expect)?;
+        let kind = kind_of(Kind::of(&given)?, interval, given.ttl.or_zero())?.with_expect(given.expect)?;
         let output_max = output_max(&given.output_max_size)?;
         let failures_before_critical = given.failures_before_critical;
         let failures_before_warning = match given.failures_before_warning {

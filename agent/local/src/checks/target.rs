@@ -78,7 +78,7 @@ mod tests {
     use serde_json::{Value, json};
 
     fn kind(body: &Value) -> Kind {
-        Kind::of(Object::decode(body).unwrap()).unwrap().unwrap()
+        Kind::of(&Object::decode(body).unwrap()).unwrap().unwrap()
     }
 
     #[test]
