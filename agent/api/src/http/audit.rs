@@ -1,6 +1,6 @@
 //! What a request changes, for the audit log: kinds and names, never values.
 //!
-//! The agent that a client has called may have no catalog, so the subjects come from the request and its response alone.
+//! The audited objects ("subjects") come from the request and its response alone, since an agent may have no catalog.
 
 use super::handler::json;
 use super::properties::Property;
@@ -14,17 +14,17 @@ use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode
 use serde::Serialize;
 use serde_json::Value;
 
-/// In the response to a deletion by ID: the percent-encoded name of the object.
+/// The header of the response to a deletion by ID that holds the deleted object's percent-encoded name.
 const DELETED: &str = "x-lictor-deleted";
 /// Maximum number of subjects of one request: all operations of a transaction.
 const SUBJECTS_MAX: usize = super::txn::OPS_MAX;
 /// Maximum length of a kind, a name or an ID, in bytes.
 const TEXT_MAX: usize = 512;
 
-/// What the requests of a route change, and where they name it.
+/// The kind of object that a route changes, and where a request names that object.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Target {
-    /// One object. The body has its name, and the path, the body or the response its ID. An empty field is absent.
+    /// One object: its name is in the body, its ID in the path, body or response. An empty field name means none.
     Object {
         kind: &'static str,
         name_field: &'static str,
@@ -32,7 +32,7 @@ pub(super) enum Target {
     },
     /// The key or prefix in the path.
     Key,
-    /// The maintenance of the node or of an instance, which `?enable=false` deletes.
+    /// The maintenance mode of the node or of an instance. `?enable=false` is logged as a deletion.
     Maintenance,
     Transaction,
     Registration,
@@ -67,17 +67,17 @@ struct Subject {
     name: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     id: String,
-    /// Where an instance or a check is, unless another subject says so.
+    /// The node of an instance or a check; empty if the request's first subject is that node.
     #[serde(skip_serializing_if = "String::is_empty")]
     node: String,
 }
 
-/// The objects that one request writes or deletes. It is empty if the path says all, as for a reload.
+/// The objects that one request writes or deletes. Empty if the path alone describes the change, as for a reload.
 #[derive(Debug, Default, Serialize)]
 pub struct Subjects {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     subjects: Vec<Subject>,
-    /// The number of further ones.
+    /// The number of objects that were left out because they exceed `SUBJECTS_MAX`.
     #[serde(skip_serializing_if = "Option::is_none")]
     omitted: Option<usize>,
     /// The field of the response with the ID that the servers have generated.
@@ -86,7 +86,7 @@ pub struct Subjects {
 }
 
 impl Subjects {
-    /// `id` is the one in the path. `None` for a request that only reads, or that is routine.
+    /// Finds the objects that a request changes; `id` is the id in its path. `None` if the request is not audited.
     pub fn of(route: &Route, id: &str, call: &Call) -> Option<Self> {
         if route.only_reads() || route.has(Property::Routine) || route.has(Property::Report) {
             return None;
@@ -94,7 +94,7 @@ impl Subjects {
         let mut subjects = Self::default();
         let Some((action, target)) = route.change else { return Some(subjects) };
 
-        // Not computed in advance, since the body of a key is no JSON.
+        // The body is parsed only on demand, since that of a KV write is not JSON.
         let body = || json(call).unwrap_or_default();
         match target {
             Target::Object { kind, name_field, id_field } => {
@@ -227,7 +227,7 @@ pub fn deleted_name(command: &Command, store: &Store) -> Option<String> {
     }
 }
 
-/// Tells the agent that the client has called the result of [`deleted_name`].
+/// Adds the result of [`deleted_name`] as a header, for the audit log of the agent that forwarded the request.
 pub fn with_deleted_name(reply: Reply, name: Option<&str>) -> Reply {
     match name {
         Some(name) if reply.status == 200 => {
@@ -241,9 +241,9 @@ fn intention(source: &str, destination: &str) -> String {
     if destination.is_empty() { String::new() } else { format!("{source} => {destination}") }
 }
 
-/// A field in any spelling that the handlers accept.
+/// Looks up a field in any spelling that the handlers accept; `null` if it is absent.
 fn field<'a>(object: &'a Value, name: &str) -> &'a Value {
-    // Underscores alone would match the empty name.
+    // An empty `name` is not looked up, because it would match a key that consists of underscores.
     let found = if name.is_empty() { None } else { Object::of(object).ok().and_then(|object| object.get(name)) };
     found.unwrap_or(&Value::Null)
 }

@@ -89,8 +89,8 @@ pub(crate) fn state(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan,
     plan_report(context, call, Report::State)
 }
 
-/// Only the leader tracks the servers' health. With `stale`, a server without a leader reports what it knows instead
-/// of waiting for one.
+/// Plans a report on the servers' health, which only the leader tracks. With `?stale`, a server without a leader
+/// reports what it knows instead of waiting for one.
 fn plan_report(context: &Context<'_>, call: &Call, report: Report) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let here = context.view.leading || context.view.leader.is_none() && call.params.has("stale");
@@ -166,7 +166,7 @@ struct ServerInfo<'a> {
 impl<'a> ServerInfo<'a> {
     fn of(context: &Context<'a>, server: &'a Server, unix_ms: u64) -> Self {
         let member = context.local.members.iter().find(|member| member.id == server.id);
-        // Only the leader has contact with all servers; any other server estimates.
+        // Only the leader has contact with all servers; any other server estimates their health.
         let estimated_health =
             || Health { healthy: servers::state(context, server).is_well(), last_contact: None, since: context.now };
         let Health { healthy, last_contact, since } = server.health.unwrap_or_else(estimated_health);
@@ -261,8 +261,8 @@ impl HealthSummary {
     }
 }
 
-/// A report on the servers, by their leader. The terms of other servers' logs are not known: as far as the leader knows
-/// a follower's log, it is of the current term.
+/// The leader's response with a health report on the servers. The last term of a follower's log is not tracked, so the
+/// current term is reported for it.
 pub fn report(context: &Context<'_>, call: &Call, report: Report) -> Reply {
     let servers: Vec<ServerInfo<'_>> =
         context.view.servers.iter().map(|server| ServerInfo::of(context, server, context.unix_ms)).collect();

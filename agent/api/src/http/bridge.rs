@@ -1,11 +1,11 @@
-//! `/v1/operator/bridge`: the move from Consul. An addition to Consul's API.
+//! `/v1/operator/bridge`: the live migration from a Consul cluster. An addition to Consul's API.
 
 use super::{Context, options};
 use crate::call::{Call, Composite, Plan, Reply};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// How lictor's servers reach Consul's.
+/// The addresses and credentials with which lictor's servers connect to Consul's servers.
 #[derive(Clone, Default, PartialEq, Eq, Deserialize, JsonSchema, Serialize)]
 #[serde(default, rename_all = "PascalCase", deny_unknown_fields)]
 #[schemars(rename = "BridgeConnection")]
@@ -31,15 +31,15 @@ pub struct Connection {
 pub struct Status {
     /// `none`, `running`, `finishing`, `finished`, `stopping` or `stopped`.
     pub phase: String,
-    /// The live client agents of each side; null while they are not known.
+    /// The live client agents of Consul and of lictor; null while they are not known.
     pub machines: Option<Machines>,
-    /// The time since both catalogs were last compared.
+    /// The time since the catalogs of Consul and lictor were last compared, in milliseconds.
     pub lag_ms: Option<u64>,
     pub problems: Vec<String>,
-    /// What works now, but may become a problem.
+    /// Notes on things that work now, but may become a problem.
     #[serde(default)]
     pub notices: Vec<String>,
-    /// Why the move cannot finish now.
+    /// The reasons why the migration cannot finish now.
     pub blockers: Vec<String>,
     /// Why finishing now may be unsafe.
     pub warning: Option<String>,
@@ -47,7 +47,7 @@ pub struct Status {
     pub last_error: Option<String>,
 }
 
-/// Names of nodes.
+/// The names of the client nodes, grouped by whether they run Consul, lictor or both.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema, Serialize)]
 #[serde(rename_all = "PascalCase")]
 #[schemars(rename = "BridgeMachines")]

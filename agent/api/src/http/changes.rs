@@ -16,7 +16,7 @@ pub(crate) fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, 
             let span =
                 parse_duration(span).map_err(|bad| Reply::text(400, format!("Invalid since {span:?}: {bad}")))?;
             let since = context.unix_ms.saturating_sub(u64::try_from(span.as_millis()).unwrap_or(u64::MAX));
-            // Rounded, so that requests within the same second share one response.
+            // The start time is rounded to seconds, so that requests within the same second share one response.
             since / 1000 * 1000
         }
     };

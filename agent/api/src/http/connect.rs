@@ -25,7 +25,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use std::time::Duration;
 
-/// Maximum length of a service's name in a certificate, in bytes; the URI with it has at most 2048 (SPIFFE ID, §2.3).
+/// Maximum length of a service name in a certificate, in bytes. A SPIFFE ID has at most 2048 bytes (its spec, §2.3).
 const NAME_MAX: usize = 255;
 /// Length of an uncompressed point on P-256 in bytes.
 const PUBLIC_KEY_LEN: usize = 65;
@@ -41,7 +41,7 @@ pub(crate) fn roots(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan,
     roots_as(context, call, Form::Plain).map_err(super::mesh::failed_read)
 }
 
-/// As [`roots`], for agents, which have them cached.
+/// Serves `/v1/agent/connect/ca/roots`: the CA roots, with the headers of a hit in Consul's agent cache.
 pub(crate) fn cached_roots(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     roots_as(context, call, Form::Kept)
 }
@@ -64,7 +64,7 @@ pub(crate) fn configuration(context: &Context<'_>, call: &Call, _: &str) -> Resu
     options::read_as(context, call, Query::Mesh(MeshQuery::Roots), encoding)
 }
 
-/// Replaces the settings of the CA, and its root if they name another one.
+/// Replaces the settings of the CA, and rotates the root certificate if the new settings require it.
 pub(crate) fn set_configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     enabled(context)?;
     options::here(context, call)?;
@@ -82,7 +82,7 @@ pub(crate) fn set_configuration(context: &Context<'_>, call: &Call, _: &str) -> 
     if !context.view.leading {
         return Ok(Plan::Leader);
     }
-    // Generating an RSA key and calling Vault take too long for a handler.
+    // Generating an RSA key and calling Vault take too long for a handler, so `dispatch` does both.
     if is_rsa || settings.vault.is_some() || uses_vault(store) {
         return Ok(Plan::Composite(Box::new(Composite::Ca { settings: Box::new(settings), forced })));
     }
@@ -118,7 +118,7 @@ pub(crate) fn leaf(context: &Context<'_>, call: &Call, service: &str) -> Result<
     Ok(Plan::Leaf(LeafRead { service, blocking, pretty, token }))
 }
 
-/// An agent has generated a key for a service, and asks the leader to sign a certificate for it.
+/// Handles an agent's request that the leader sign a certificate for a service's public key.
 pub(crate) fn sign(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     enabled(context)?;
     let SigningRequest { service, public_key } = parse_body(call)?;
@@ -142,14 +142,14 @@ pub fn signed(certificate: &Certificate, index: Index, life: Duration) -> Reply 
     signed_with(certificate, &[], index, life)
 }
 
-/// As [`signed`]. The certificate is followed by these intermediate ones in DER.
+/// As [`signed`], but appends `chain`, the intermediate certificates in DER, to the certificate.
 pub fn signed_with(certificate: &Certificate, chain: &[&[u8]], index: Index, life: Duration) -> Reply {
     let mut leaf = wire::Leaf::of(certificate, index.0);
     leaf.cert_pem.extend(chain.iter().map(|intermediate| pem::certificate(intermediate)));
     Reply::json(wire::shown(&leaf, false)).with("cache-control", format!("max-age={}", life.as_secs()))
 }
 
-/// Reads the leader's response.
+/// Parses the leader's response to `sign` into the certificate and its lifetime.
 ///
 /// # Errors
 /// The response itself if the leader did not sign, or what is wrong with it.
@@ -172,7 +172,7 @@ fn validate_service_name(service: &str) -> Result<&str, Reply> {
     }
 }
 
-/// Whether a client may connect to a service, by the intentions. TLS has verified its trust domain.
+/// Decides by the intentions whether a client may connect to a service. The trust domain is left to TLS to verify.
 pub(crate) fn authorize(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let Connection { target, client_cert_uri: uri, .. } = parse_body(call)?;
     if target.is_empty() {
@@ -230,7 +230,7 @@ enum SpiffeKind {
 }
 
 impl SpiffeKind {
-    /// `None`: the URI is not valid.
+    /// Classifies a SPIFFE URI; `None` if the URI is not valid.
     fn of(uri: &str) -> Option<Self> {
         let rest = uri.strip_prefix("spiffe://")?;
         let (domain, path) = rest.split_once('/').unwrap_or((rest, ""));

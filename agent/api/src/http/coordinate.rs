@@ -12,7 +12,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
 
-/// The servers of a datacenter.
+/// The network coordinates of the servers of a datacenter.
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "DatacenterPlaces")]
 #[serde(rename_all = "PascalCase")]
@@ -30,7 +30,7 @@ fn require_enabled(context: &Context<'_>) -> Result<(), Reply> {
     Ok(())
 }
 
-/// There are no segments: a named one has no rows.
+/// The response encoding for `?segment`. lictor has no network segments, so a named segment yields no rows.
 fn in_segment(call: &Call) -> Encoding {
     Encoding { form: options::unless_in(call, "segment"), ..Encoding::default() }
 }

@@ -1,4 +1,4 @@
-//! The definition of a check in the catalog, which monitors run.
+//! Parses the `Definition` of a catalog check, which is run by a monitor instead of the node's own agent.
 
 use lictor_base::json::{BadField, decode_field};
 use lictor_bodies::catalog::Probe;

@@ -5,7 +5,7 @@ use crate::acl::Permissions;
 use crate::call::{AgentAction, Call, Consistency, Encoding, Plan, Read, Reply, Subject};
 use lictor_gossip::EventRequest;
 
-/// The body is the raw payload.
+/// Fires a user event whose payload is the raw request body.
 pub(crate) fn fire(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     let name = require_name(name, "Missing name")?;
     options::here(context, call)?;

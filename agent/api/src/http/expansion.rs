@@ -1,4 +1,4 @@
-//! Limits on definitions that take far more memory when parsed than as text. They apply before the caller's permissions are known.
+//! Limits on definitions that take far more memory parsed than as text. They are checked before authorization.
 
 use super::{Context, id_limit};
 use crate::call::{Call, Reply};
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 /// Maximum bytes that all checks of one registration inherit from their node and service.
 const INHERITED_MAX: usize = 4 << 20;
-/// Maximum bytes of an instance's tags in all its checks, as at the servers.
+/// Maximum total bytes of an instance's tags, counted once for each of its checks. The servers have the same limit.
 const COPIES_MAX: usize = 8 << 20;
 const REGEXP_MAX: usize = 4 << 10;
 const INTERPOLATIONS_MAX: usize = 256;
@@ -34,7 +34,7 @@ impl From<TooLargeError> for Reply {
     }
 }
 
-/// Checks a registration with the agent or the catalog. Wrong types are left to its decoder.
+/// Refuses a registration whose checks would inherit more than `INHERITED_MAX` bytes. Ignores fields of a wrong type.
 pub(super) fn registration(call: &Call, body: &Value) -> Result<(), TooLargeError> {
     let Ok(object) = Object::of(body) else { return Ok(()) };
     let parents = [Some(object), object.object("Service").ok().flatten()].into_iter().flatten();
@@ -52,19 +52,19 @@ pub(super) fn registration(call: &Call, body: &Value) -> Result<(), TooLargeErro
     if checks.saturating_mul(inherited) > INHERITED_MAX { Err(TooLargeError::Checks) } else { Ok(()) }
 }
 
-/// Checks the copies of an instance's tags, also in the checks that this agent has already. The servers would refuse too
-/// many only when it syncs.
+/// Refuses a service whose tags, copied into its new and existing checks, exceed `COPIES_MAX` bytes. The servers would
+/// refuse it only later, when the agent syncs.
 pub(super) fn tags(context: &Context<'_>, service: &Service, new_checks: usize) -> Result<(), TooLargeError> {
     let fits = |checks: usize| (checks + new_checks).saturating_mul(id_limit::size_of_tags(service)) <= COPIES_MAX;
     let checks = &context.local.checks;
-    // Only large tags are worth a search.
+    // The service's own checks are counted only if the number of all checks would exceed the limit.
     if fits(checks.len()) || fits(checks.values().filter(|check| check.service_id == service.id).count()) {
         return Ok(());
     }
     Err(TooLargeError::Tags)
 }
 
-/// Checks the template of a prepared query.
+/// Refuses a prepared query whose template has too long a regular expression or too many interpolations.
 pub(super) fn template(query: &QueryDefinition) -> Result<(), TooLargeError> {
     let Some(template) = &query.template else { return Ok(()) };
     if template.regexp.len() > REGEXP_MAX {

@@ -30,7 +30,7 @@ pub struct Context<'a> {
     pub unix_ms: u64,
     /// The caller: its identity and permissions.
     pub speaker: &'a Caller,
-    /// The properties of the request's route; none where no route is served.
+    /// The properties of the request's route; empty if the context is not for a route.
     pub properties: &'static [Property],
 }
 
@@ -46,7 +46,7 @@ impl<'a> Context<'a> {
         permitted.map_err(|right| acl::denied(self.speaker, &right, Permission::Filtered))
     }
 
-    /// Adds the header that says that ACLs hid some rows, if they did and the caller may know it.
+    /// Adds the header that says that ACLs hid some rows, if they did and the caller may be told.
     pub(super) fn filtered(&self, reply: Reply, seen: &RecordingAuthorizer<'_>) -> Reply {
         if seen.left_out() && self.speaker.is_unresolved() {
             let cause = "this agent cannot resolve the token, because it reaches no server with a leader";
@@ -69,7 +69,7 @@ pub(super) fn require_name(rest: &str, missing: &'static str) -> Result<String, 
     if rest.is_empty() { Err(Reply::text(400, missing)) } else { Ok(rest.to_owned()) }
 }
 
-/// Why the body of a request does not decode. Clients know its texts from Go's decoder.
+/// Why the body of a request does not decode. The messages match Go's decoder, since clients expect them.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum BodyError {
     #[error("EOF")]
@@ -90,7 +90,7 @@ pub(super) enum BodyError {
     Document(#[from] lictor_notation::weak::Error),
 }
 
-/// Decodes the body, with the usual error response.
+/// Decodes the body into `T`, or fails with 400 "Request decode failed".
 pub(super) fn parse_body<T: JsonSchema + DeserializeOwned>(call: &Call) -> Result<T, Reply> {
     decode_body(call).map_err(decode_error)
 }

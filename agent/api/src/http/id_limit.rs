@@ -1,27 +1,27 @@
-//! The limits on the names, IDs, tags and addresses that clients register. The journal, troubles and lists repeat them, URLs
-//! must hold them, and the servers refuse far longer ones only when an agent syncs.
+//! Size limits on the names, IDs, tags and addresses that clients register. These values are repeated in many responses
+//! and must fit into URLs. The servers refuse only far longer values, and only when an agent syncs.
 //!
-//! They do not apply to stored rows, to configuration files, or to what agents sync.
+//! The limits do not apply to stored rows, to configuration files, or to what agents sync.
 
 use crate::call::Reply;
 use lictor_catalog::{Node, Service};
 
-/// Maximum length, in bytes.
+/// Maximum length of a name, an ID or an address, in bytes.
 const ID_MAX: usize = 2048;
-/// The same for a key. A request's head has room for it, also if all its bytes are escaped.
+/// Maximum length of a KV key, in bytes. Such a key fits into a request's head even if fully percent-encoded.
 const KEY_MAX: usize = 16 << 10;
-/// The default name of a check contains that of its service.
+/// Maximum length of a check's name, in bytes. The default name contains the service's name, so the limit is larger.
 const CHECK_NAME_MAX: usize = 2 * ID_MAX;
-/// Tags carry the routing rules of some load balancers.
+/// Maximum length of a tag, in bytes. It is large because some load balancers keep routing rules in tags.
 const TAG_MAX: usize = 32 << 10;
-/// For all tags of an instance.
+/// Maximum total size of an instance's tags, in bytes.
 const TAGS_MAX: usize = 256 << 10;
-/// What a tag or a tagged address counts for in its list, beside its text.
+/// The overhead in bytes that each tag or tagged address adds to the size of its list.
 const ITEM_SIZE: usize = 48;
-/// For all tagged addresses of a node or an instance.
+/// Maximum total size of the tagged addresses of a node or an instance, in bytes.
 const ADDRESSES_MAX: usize = 64 << 10;
 
-/// A text or a list exceeds its limit.
+/// The error for a text or a list that exceeds its size limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the {subject} has {length} bytes, but the limit is {max}; use a shorter one")]
 pub struct LongId {
@@ -71,7 +71,7 @@ fn tagged_addresses<'a>(addresses: impl Iterator<Item = (&'a String, &'a String)
     limit("list of tagged addresses", size, ADDRESSES_MAX)
 }
 
-/// The ID of a check may contain that of its instance.
+/// Checks the lengths of a check's ID and name. The ID may contain `service_id`, whose length is added to its limit.
 pub(super) fn check(id: &str, name: &str, service_id: &str) -> Result<(), LongId> {
     limit("check ID", id.len(), ID_MAX + service_id.len())?;
     limit("check name", name.len(), CHECK_NAME_MAX)

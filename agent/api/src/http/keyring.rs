@@ -18,7 +18,7 @@ use std::fmt::Display;
 /// Consul's name for the gossip pool of the servers of all datacenters.
 const WAN: &str = "WAN";
 
-/// The keys of the servers or of all members of a datacenter, with how many have them.
+/// The gossip keys of the WAN pool or of a datacenter, each with the number of members that have it.
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "Keyring")]
 #[serde(rename_all = "PascalCase")]
@@ -79,7 +79,7 @@ const fn error_offset(error: &DecodeError) -> usize {
     }
 }
 
-/// `?relay-factor=` has no effect, as members are asked directly.
+/// Validates `?relay-factor`. The parameter has no effect, since members are contacted directly.
 fn relay_factor(call: &Call) -> Result<(), Reply> {
     let Some(text) = call.params.get("relay-factor").filter(|text| !text.is_empty()) else { return Ok(()) };
     let bad =
@@ -112,13 +112,13 @@ impl<E> PoolResults<E> {
     }
 }
 
-/// The response to a key operation: the keys if `listed`, an empty body otherwise, or the members that failed.
+/// The response to a key operation: an error if any member failed, else the keys if `listed`, else an empty body.
 pub fn keyring_response(holders: &[KeyringReport], listed: bool, facts: &Facts, call: &Call) -> Reply {
     let own = PoolResults::<Infallible> { datacenter: facts.config.datacenter.clone(), holders: Ok(holders.to_vec()) };
     merged_response(&[own], listed, facts, call)
 }
 
-/// As [`keyring_response`]. A list leaves out the datacenters that could not be reached, and names them in a header.
+/// As [`keyring_response`], for several datacenters. A list omits unreachable ones, and names them in a header.
 pub fn merged_response(pools: &[PoolResults<impl Display>], listed: bool, facts: &Facts, call: &Call) -> Reply {
     let reached = pools.iter().filter_map(|pool| Some((pool.datacenter.as_str(), pool.holders.as_ref().ok()?)));
     let servers = reached.clone().flat_map(|(datacenter, holders)| {

@@ -6,13 +6,13 @@ use crate::call::{Call, Encoding, Form, Plan, Reply};
 use lictor_catalog::model::SequencerError;
 use lictor_catalog::{Query, Sequencer};
 
-/// The sequencer of the current holder; 404 while there is none. It blocks as a read of the key does.
+/// Reads the sequencer of the session that holds a lock; 404 if it is not held. Supports blocking, like a KV read.
 pub(crate) fn sequencer(context: &Context<'_>, call: &Call, key: &str) -> Result<Plan, Reply> {
     let encoding = Encoding { form: Form::Sequencer, ..Encoding::default() };
     options::read_as(context, call, Query::KvGet { key: kv::present(key)? }, encoding)
 }
 
-/// `?sequencer=`: the write is applied only while this lock is held.
+/// Parses `?sequencer`, which makes a write conditional on that lock still being held.
 pub(super) fn fence(call: &Call) -> Result<Option<Sequencer>, Reply> {
     let parsed = call.params.get("sequencer").map(str::parse).transpose();
     parsed.map_err(|bad: SequencerError| Reply::text(400, format!("Invalid sequencer: {bad}")))

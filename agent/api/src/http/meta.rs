@@ -6,9 +6,9 @@ use std::time::Duration;
 
 pub const KNOWN_LEADER: &str = "x-consul-knownleader";
 pub const LAST_CONTACT: &str = "x-consul-lastcontact";
-/// In the 404 of a deregistration: how many other nodes have the instance.
+/// The header of a deregistration's 404 that holds the number of other nodes that have the instance.
 pub const OTHER_NODES: &str = "x-lictor-other-nodes";
-/// A server whose state is at least this old may be partitioned from its leader.
+/// The age of a server's state from which that server is suspected of being partitioned from its leader.
 pub const CUT_OFF_AGE: Duration = Duration::from_millis(500);
 
 /// The outcome of a forwarded request, as far as the status and headers of its response show it.
@@ -18,7 +18,7 @@ pub enum ResponseKind {
     NotFound,
     /// A 403 that names no missing rule.
     TokenError,
-    /// The token lacks a rule. The size limit of a transaction depends on the token too.
+    /// The token lacks a rule, or a transaction exceeds the size limit for that token (413).
     Denial,
     ClientError,
     ServerError,
@@ -32,7 +32,7 @@ impl ResponseKind {
             403 => Self::TokenError,
             404 => Self::NotFound,
             413 => Self::Denial,
-            // An overloaded server has said nothing about the request.
+            // A 429 is a server error: it reports overload, not a fault of the request.
             429 | 500.. => Self::ServerError,
             _ => Self::ClientError,
         }

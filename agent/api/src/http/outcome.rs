@@ -4,7 +4,7 @@ use crate::call::Reply;
 use lictor_base::outcome::{HEADER, TEXT, UNKNOWN};
 use std::fmt::Display;
 
-/// `cause` says why the result was lost.
+/// The 500 response to a write whose outcome is unknown. `cause` says why the result was lost.
 pub fn unknown(cause: impl Display) -> Reply {
     let text = format!("{TEXT}: {cause}; the write may or may not have happened, read it back before trying again");
     Reply::text(500, text).with(HEADER, UNKNOWN)
@@ -14,7 +14,7 @@ pub fn is_unknown(reply: &Reply) -> bool {
     reply.header(HEADER) == Some(UNKNOWN)
 }
 
-/// Adds the header to the response of another agent, since 0.4.0 sends only the text.
+/// Adds the "outcome unknown" header to another agent's response that has only the text, as those of 0.4.0 do.
 pub fn with_header(reply: Reply) -> Reply {
     let has_text = lictor_base::outcome::is_unknown(reply.status, None, &reply.body);
     if has_text && reply.header(HEADER).is_none() { reply.with(HEADER, UNKNOWN) } else { reply }

@@ -35,17 +35,17 @@ impl Pattern {
         Self { template, prefix, id: Some(id.split_at(1).1), suffix: suffix.split_at(1).1 }
     }
 
-    /// As written, which is also OpenAPI's notation.
+    /// The pattern as written, such as `/v1/kv/{key}`, which is also OpenAPI's notation.
     pub const fn template(&self) -> &'static str {
         self.template
     }
 
-    /// The name of the id.
+    /// The name of the path parameter, such as `key` in `/v1/kv/{key}`.
     pub const fn id(&self) -> Option<&'static str> {
         self.id
     }
 
-    /// A path of this pattern. The id must already be percent-encoded if it needs to be.
+    /// Builds a path by inserting `id`, which must already be percent-encoded, into the pattern.
     pub fn path(&self, id: &str) -> String {
         if self.id.is_some() { [self.prefix, id, self.suffix].concat() } else { self.template.to_owned() }
     }
@@ -62,7 +62,7 @@ impl Pattern {
         }
     }
 
-    /// If several patterns match a path, the one with the highest weight is used.
+    /// How specific the pattern is. If several patterns match a path, the one with the highest weight is used.
     pub(super) const fn weight(&self) -> (bool, usize, usize) {
         (self.id.is_none(), self.prefix.len(), self.suffix.len())
     }

@@ -20,7 +20,7 @@ pub(crate) fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, 
     options::read(context, call, Query::PreparedQueries)
 }
 
-/// The leader generates the id.
+/// Creates a prepared query, whose id the leader generates.
 pub(crate) fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let body: QueryDefinition = parse_body(call)?;
@@ -31,13 +31,13 @@ pub(crate) fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan
     Ok(Plan::Write(Command::Prepared(PreparedCommand::Create(query)), WriteAnswer::Id))
 }
 
-/// Validates a definition as far as that needs no catalog, and returns it as a read would show it.
+/// Validates a query's definition without consulting the catalog, and returns it as a read would show it.
 pub fn normalize(body: &Value) -> Result<Value, Reply> {
     let query = definition(parse_document(body)?)?;
     Ok(json!(WireQuery::from(&query)))
 }
 
-/// The id in the path is used; the one in the body is ignored.
+/// Replaces the query whose id is in the path. An id in the body is ignored.
 pub(crate) fn update(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let id = id_to_modify(rest)?;
@@ -56,13 +56,13 @@ pub(crate) fn get(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, 
     options::read(context, call, Query::PreparedQuery { id: session::id(require_id(id)?).unwrap_or_default() })
 }
 
-/// The query that would be executed.
+/// Shows the query that a name would execute, with its template filled in.
 pub(crate) fn explain(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     reject_template_id(context, name)?;
     options::read_now(context, call, Query::Explain { name: require_id(name)?.to_owned() })
 }
 
-/// A template is filled in from the name in the request, so it cannot be executed by its id.
+/// Fails if `name` is the id of a template. A template is filled in from the requested name, so it needs one.
 fn reject_template_id(context: &Context<'_>, name: &str) -> Result<(), Reply> {
     let query = session::id(name).and_then(|id| context.view.store.prepared(id));
     match query {
@@ -83,7 +83,7 @@ pub(crate) fn execute(context: &Context<'_>, call: &Call, name: &str) -> Result<
         source: options::client_address(call),
         connect: given("connect").map(connect).transpose()?.unwrap_or_default(),
         limit: given("limit").map(limit).transpose()?.unwrap_or_default(),
-        // Generated when the query is executed.
+        // The random seed is generated when the query is executed.
         seed: 0,
     };
     options::read_now(context, call, Query::Execute(execution))
@@ -94,7 +94,7 @@ fn connect(text: &str) -> Result<bool, Reply> {
     parse_bool(text).ok_or_else(|| Reply::text(400, bad()))
 }
 
-/// Zero or less means no limit.
+/// Parses `?limit`. Zero or less means no limit.
 fn limit(text: &str) -> Result<usize, Reply> {
     let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
     let cause = if !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -120,7 +120,7 @@ fn invalid(cause: impl std::fmt::Display) -> Reply {
     Reply::text(500, format!("Invalid prepared query: {cause}"))
 }
 
-/// Validates a definition without its id. The store checks whether it fits the rest of the catalog.
+/// Validates a definition, and converts it into a query without an id. The store checks it against the catalog.
 fn definition(body: QueryDefinition) -> Result<PreparedQuery, Reply> {
     super::expansion::template(&body)?;
     let QueryDefinition { name, session, token, template, service, dns, .. } = body;

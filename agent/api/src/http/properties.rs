@@ -1,35 +1,35 @@
-//! How the request path treats a route.
+//! The properties of a route, which control how its requests are forwarded, cached, prioritized and audited.
 
 /// A property that a route declares in its row of the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Property {
     /// The method is not GET, but changes nothing: the body is only input.
     OnlyReads,
-    /// A heartbeat, a renewal or a test. The audit log of changes leaves it out, as it does a [`Self::Report`].
+    /// The request is a heartbeat, a renewal or a test, which the audit log of changes leaves out.
     Routine,
     /// A write may be applied twice, so it is sent again if its response is lost.
     Repeatable,
     /// The ID in the path may be unprintable: a body can register any ID, so its removal must accept any too.
     AnyId,
-    /// An overloaded server serves it first. Operators need their routes to end an overload.
+    /// An overloaded server serves the request first, as for the routes that operators need to end an overload.
     Urgent,
-    /// A newer report follows, so an overloaded server serves it last, and no server holds it.
+    /// The request is a periodic report. It has the lowest priority, and is neither retried under overload nor audited.
     Report,
-    /// A request waits until the sessions from before a reboot have ended. A shared port may use the shared node.
+    /// The request creates a session, so it waits until the node's sessions from before a reboot have ended.
     CreatesSession,
-    /// The called agent adds the troubles that only it knows, and responds also without a server.
+    /// The route lists the cluster's problems. The called agent adds its own, and responds even without a server.
     Troubles,
-    /// An agent with `disable_gossip` refuses it.
+    /// An agent with `disable_gossip` refuses the request.
     NeedsGossip,
-    /// The refusal of a read has no index, as in Consul.
+    /// The response to a denied read has no `X-Consul-Index`, as in Consul.
     NoIndex,
     /// `discovery_max_stale` applies to a read, and the addresses of another datacenter are translated.
     Discovery,
-    /// A read may return rows of another datacenter than it names.
+    /// A read may fail over, and so return rows of another datacenter than the requested one.
     Failover,
     /// The route looks up one service, so a blocking query shows that its client depends on that service.
     Dependency,
-    /// As [`Self::Dependency`], for the look-up of a service's proxies.
+    /// As [`Self::Dependency`], but the route looks up the service's proxies.
     MeshDependency,
     /// A write may change DNS answers, which the agent that forwarded it must show at once.
     ChangesDns,
@@ -37,17 +37,17 @@ pub enum Property {
     ServerCache,
     /// A client agent caches the response for `?cached` and `?stale`.
     ClientCache,
-    /// A client agent caches it only for `?cached`: proxies read it with `?stale`, and must learn of an outage.
+    /// A client agent caches the response only for `?cached`: proxies use `?stale`, and must notice an outage.
     MeshCache,
-    /// No blocking query can keep the cached response current.
+    /// The route does not support blocking queries, so a cached response is not refreshed in the background.
     NoRefresh,
     /// Every datacenter gives the same response, apart from its order.
     SameEverywhere,
-    /// An agent serves it itself, unless `?dc` names another datacenter.
+    /// The called agent serves the request itself, unless `?dc` names another datacenter.
     FollowsDc,
-    /// The token of the instance may read it without a server. A sidecar does so before it takes its instance out.
+    /// An instance's own token may read its health while no server is reachable, as a sidecar does before it withdraws.
     InstanceHealth,
-    /// A federated server serves it for other agents too.
+    /// A federated server also accepts the request from other agents, and not only from its own HTTP clients.
     FromWan,
     /// The body of a write may name its datacenter.
     DcInBody,
@@ -55,20 +55,20 @@ pub enum Property {
     IgnoresDc,
     /// A write goes to the primary datacenter. For tokens, the command decides instead.
     AtPrimary,
-    /// While the bridge runs, reads and writes go to Consul.
+    /// During a live migration from Consul, reads and writes go to Consul.
     InConsul,
-    /// While the bridge runs, a write goes to Consul, and its result is copied here.
+    /// During a live migration, a write goes to Consul, and its result is copied to lictor.
     CopiedWrite,
-    /// While the bridge runs, a consistent read takes its rows from Consul.
+    /// During a live migration, a consistent read takes its rows from Consul.
     CopiedRead,
-    /// While the bridge runs, a consistent read goes to the cluster that has the node.
+    /// During a live migration, a consistent read goes to the cluster that has the node in the path.
     OneNode,
-    /// While the bridge runs, a consistent read merges the rows of both clusters' nodes.
+    /// During a live migration, a consistent read merges the rows of both clusters' nodes.
     ManyNodes,
-    /// At a shared port, it is about the services and checks of the shared node, instead of the agent's.
+    /// At a shared port (see `shared.rs`), the route acts on the shared node's services and checks, not the agent's.
     Registration,
-    /// A shared port refuses it, since its client does not choose the agent.
+    /// The route concerns one specific agent, so a shared port, whose clients may reach any server, refuses it.
     OneAgent,
-    /// Only a shared port makes such requests, from those for a [`Self::Registration`].
+    /// The route is internal: a shared port rewrites requests for a [`Self::Registration`] route to it.
     SharedPort,
 }

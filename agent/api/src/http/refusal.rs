@@ -1,4 +1,4 @@
-//! Commands and transactions that the catalog refused, in Consul's words.
+//! Consul's error texts for commands and transactions that the catalog has refused.
 
 use lictor_catalog::enrolment::EnrolmentRefusal;
 use lictor_catalog::model::ServiceName;
@@ -17,7 +17,7 @@ pub(super) const fn status(refusal: &Refusal) -> u16 {
     }
 }
 
-/// Consul's prefix for the reason when the state refuses a command outside of a transaction.
+/// The prefix that Consul puts before the error text of a refused command, outside of a transaction.
 pub(super) const fn prefix(refusal: &Refusal) -> &'static str {
     match refusal {
         Refusal::MissingNode { .. }

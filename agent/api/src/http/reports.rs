@@ -1,4 +1,4 @@
-//! `/v1/health/reports`: what callers see of the instances of a service. An addition to Consul's API.
+//! `/v1/health/reports`: callers' reports of failed requests to a service's instances. An addition to Consul's API.
 
 use super::{Context, options, parse_body};
 use crate::call::{Call, Composite, Plan, Reply};
@@ -8,12 +8,12 @@ use serde::Deserialize;
 pub const PATH: &str = "/v1/health/reports";
 const INSTANCES_MAX: usize = 1000;
 
-/// A caller's recent results with the instances of one service.
+/// A caller's report on the results of its recent requests to the instances of one service.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "PascalCase", deny_unknown_fields)]
 pub struct CallerReport {
     pub service: String,
-    /// The failing instances, and those that have served the caller since these began to fail.
+    /// The failing instances, and the instances that have served the caller since the failures began.
     pub instances: Vec<InstanceResults>,
 }
 
@@ -40,7 +40,7 @@ impl InstanceResults {
     }
 }
 
-/// Only the leader has the reports.
+/// Routes the request to the leader, since only the leader keeps the reports.
 pub(super) fn at_leader(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     Ok(if context.view.leading { Plan::Composite(Box::new(Composite::Reports)) } else { Plan::Leader })

@@ -73,7 +73,7 @@ const OPENAPI: Route = entries::get("/v1/openapi.json", Permission::Open, Served
     one::<BTreeMap<String, Value>>(),
 );
 
-/// What a shared port makes of the requests for services and checks. Clients never name these, so [`ROUTES`] omits them.
+/// The internal routes to which a shared port rewrites requests for services and checks. [`ROUTES`] omits them.
 pub(super) static SHARED_ROUTES: &[Route] = &[
     entries::get("/v1/shared/read/{path}", Permission::Filtered, ServedBy::Catalog, serve_shared)
         .says("", &[], &[])
@@ -110,7 +110,7 @@ const fn total_len(groups: &[&[Route]]) -> usize {
     }
 }
 
-/// `<[_]>::concat` at compile time, where there are no iterators.
+/// Concatenates the groups into one array of `N` routes. `<[_]>::concat` and iterators are not `const`.
 const fn concat<const N: usize>(mut groups: &[&[Route]]) -> [Route; N] {
     let mut routes = [OPENAPI; N];
     let mut unfilled = routes.as_mut_slice();

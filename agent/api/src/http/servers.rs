@@ -22,9 +22,9 @@ pub(super) struct Servers<'a> {
     leaderless_since: String,
     /// When the responding server last heard from the leader. Advances every second in a healthy cluster.
     last_contact: String,
-    /// How many servers may fail before nothing can be written.
+    /// How many servers may fail before the cluster loses its quorum.
     failure_tolerance: usize,
-    /// How many servers must come back before anything can be written.
+    /// How many servers must come back to restore the quorum.
     missing: usize,
     servers: Vec<ServerRow<'a>>,
 }
@@ -37,10 +37,10 @@ struct ServerRow<'a> {
     id: Uuid,
     node: &'a str,
     voter: bool,
-    /// `leads`, `follows`, `trails` or `silent`.
+    /// The server's state: `leads`, `follows`, `trails` (its log lags behind) or `silent` (it does not respond).
     #[schemars(with = "String")]
     state: &'static str,
-    /// How many entries of the log it is behind, if it trails.
+    /// The number of log entries by which the server lags, if its state is `trails`.
     behind: u64,
 }
 
@@ -74,7 +74,7 @@ pub(super) fn quorum_margin<'a>(servers: impl Iterator<Item = (&'a Server, bool)
     (healthy.saturating_sub(majority), majority.saturating_sub(healthy))
 }
 
-/// Served by the leader, or by this server if there is no leader or the request has `?stale`.
+/// Lists the servers. The leader responds, or this server if there is no leader or the request has `?stale`.
 pub(crate) fn list<'a>(context: &Context<'a>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let view = context.view;

@@ -35,7 +35,7 @@ pub(crate) fn renew(context: &Context<'_>, call: &Call, text: &str) -> Result<Pl
     Ok(Plan::Write(Command::Session(SessionCommand::Renew(id)), WriteAnswer::Session(id)))
 }
 
-/// Also succeeds for an unknown session.
+/// Destroys a session. Also succeeds if the session is unknown.
 pub(crate) fn destroy(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     Ok(match id(require_session(text)?) {
@@ -44,7 +44,7 @@ pub(crate) fn destroy(context: &Context<'_>, call: &Call, text: &str) -> Result<
     })
 }
 
-/// The leader generates the id.
+/// Creates a session, whose id the leader generates.
 pub(crate) fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let request = if call.body.is_empty() { SessionRequest::default() } else { parse_body(call)? };
@@ -74,7 +74,7 @@ pub(super) enum SessionIdError {
     Invalid(String),
 }
 
-/// The session that acquires or releases a lock.
+/// Parses the id of the session that acquires or releases a lock.
 pub(super) fn holder(text: &str) -> Result<Uuid, SessionIdError> {
     if text.is_empty() {
         return Err(SessionIdError::Missing);
@@ -82,7 +82,7 @@ pub(super) fn holder(text: &str) -> Result<Uuid, SessionIdError> {
     id(text).ok_or_else(|| SessionIdError::Invalid(text.to_owned()))
 }
 
-/// The id of a session or a prepared query, in the only form that Consul accepts.
+/// Parses the id of a session or a prepared query: a hyphenated UUID, the only form that Consul accepts.
 pub(super) fn id(text: &str) -> Option<Uuid> {
     if text.len() == uuid::fmt::Hyphenated::LENGTH { Uuid::try_parse(text).ok() } else { None }
 }
@@ -91,8 +91,8 @@ fn require_session(text: &str) -> Result<&str, Reply> {
     if text.is_empty() { Err(Reply::text(400, "Missing session")) } else { Ok(text) }
 }
 
-/// The checks that a session depends on: the node's `serfHealth`, unless `NodeChecks` or an empty list of `Checks`
-/// replaces it; those in `ServiceChecks`; and the rest of `Checks`, the older field.
+/// A session's node checks and service checks. The node checks default to `serfHealth`, unless `legacy` (`Checks`) is
+/// an empty list. `legacy` is added to the service checks, unless it names only node checks.
 fn checks(
     node_checks: Option<Vec<String>>,
     legacy: Option<Vec<String>>,
@@ -112,7 +112,7 @@ fn checks(
     (node_checks, service_checks)
 }
 
-/// A number below 1000 means seconds, a larger one nanoseconds.
+/// Converts a session's `LockDelay`. A number below 1000 means seconds, a larger one nanoseconds.
 fn lock_delay(given: GoDuration) -> Duration {
     let delay = given.value.unwrap_or(LOCK_DELAY);
     if given.numeric && delay.as_nanos() < 1000 { delay * 1_000_000_000 } else { delay }
@@ -139,7 +139,7 @@ fn ttl(context: &Context<'_>, text: String) -> Result<Ttl, Reply> {
     Ok(Ttl { span: lifetime(span, context.facts.config.http_config.session_ttl_exact), text })
 }
 
-/// Consul ends a session only after twice its TTL, and so does lictor unless configured otherwise.
+/// How long a session lasts without a renewal: twice its TTL, as in Consul, or just the TTL if `exact`.
 pub fn lifetime(ttl: Duration, exact: bool) -> Duration {
     if exact { ttl } else { ttl.saturating_mul(2) }
 }

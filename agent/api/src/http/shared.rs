@@ -1,7 +1,7 @@
-//! The agent's routes for services and checks, as a shared port serves them: from the catalog's shared node.
+//! The agent's service and check routes at a shared port: a server port for applications without a local agent.
 //!
-//! A request travels to the leader under a path below `/v1/shared/`. There the agent's own handler runs on the rows of
-//! that node, so both ports parse and respond alike. A change that it asks of the agent becomes a command instead.
+//! Their instances belong to one catalog node, the shared node. A request goes to the leader below `/v1/shared/`, where
+//! the agent's usual handler runs on that node's rows. A change that the handler plans becomes a Raft command.
 
 use super::properties::Property;
 use super::route::Route;
@@ -24,11 +24,11 @@ use std::sync::Arc;
 const AGENT: &str = "/v1/agent/";
 const READS: &str = "/v1/shared/read/";
 const WRITES: &str = "/v1/shared/write/";
-/// Tells the leader at which kind of port a request has arrived.
+/// The parameter that tells the leader that a request has arrived at a shared port.
 pub const AT_SHARED_PORT: &str = "x-lictor-shared-port";
 const HISTORY: &str = "/v1/agent/check/history/{check}";
 
-/// A request that an agent's ordinary port might accept.
+/// Why a shared port refuses a request that an agent's ordinary port might accept.
 #[derive(Debug, thiserror::Error)]
 enum SharedPortError {
     #[error(
@@ -62,15 +62,15 @@ impl From<SharedPortError> for Reply {
     }
 }
 
-/// What a request for this route becomes at a shared port; `None` if it stays as it is.
+/// Rewrites a request that has arrived at a shared port; `None` if it needs no change.
 ///
 /// # Errors
-/// The response to one that needs no execution.
+/// The final response, if the request is refused or ignored.
 pub fn rewrite(route: &Route, call: &Call) -> Result<Option<Call>, Reply> {
     if route.has(Property::OneAgent) {
         return Err(SharedPortError::OneAgent.into());
     }
-    // Through a load balancer, one caller would vote as several nodes.
+    // Failure reports are dropped: behind a load balancer, one caller would count as several reporting nodes.
     if route.pattern.template() == super::reports::PATH && !route.only_reads() {
         return Err(Reply::empty(200));
     }
@@ -86,7 +86,7 @@ pub fn rewrite(route: &Route, call: &Call) -> Result<Option<Call>, Reply> {
     }
 
     let path = call.path.replacen(AGENT, if route.only_reads() { READS } else { WRITES }, 1);
-    // An agent ignores these, whereas they would change how a request for the catalog is forwarded.
+    // These parameters are removed: an agent's route ignores them, but they would affect forwarding to the leader.
     let params =
         ["dc", "index", "stale", "cached"].into_iter().fold(call.params.clone(), |all, name| all.without(name));
     Ok(Some(Call { path, params, ..call.clone() }))
@@ -98,9 +98,9 @@ fn with_param(call: &Call, name: &str, value: &str) -> Call {
     call
 }
 
-/// Puts a session that names an instance's check on the shared node. It then depends on no server, whose `serfHealth` it drops.
+/// Moves a new session to the shared node if it names a check of that node, and drops its `serfHealth` check.
 pub(super) fn place_session(store: &Store, call: &Call, given_node: &str, session: &mut Session) {
-    // Some clients name the node that `agent/self` has shown them.
+    // `given_node` need not be empty: some clients send the server's name, which they read from `agent/self`.
     let is_shared = |id: &str| store.check(SHARED_NODE, id).is_some() && store.check(given_node, id).is_none();
     if call.params.has(AT_SHARED_PORT) && session.checks().any(|id| is_shared(id)) {
         session.node = SHARED_NODE.into();
@@ -109,7 +109,7 @@ pub(super) fn place_session(store: &Store, call: &Call, given_node: &str, sessio
     }
 }
 
-/// The request that [`rewrite`] has got.
+/// Restores the `/v1/agent/` path of a request that [`rewrite`] has changed.
 pub(super) fn original(call: &Call) -> Call {
     let rest = call.path.strip_prefix(READS).or_else(|| call.path.strip_prefix(WRITES));
     Call { path: format!("{AGENT}{}", rest.unwrap_or_default()), ..call.clone() }
@@ -132,7 +132,7 @@ pub(super) fn plan(context: &Context<'_>, call: &Call, route: &Route, rest: &str
     }
 }
 
-/// The shared node as an agent would have it, with only the rows that the request reads.
+/// Builds an agent's `LocalView` of the shared node, with only the rows that the request reads.
 fn local_view(store: &Store, route: &Route, rest: &str) -> LocalView {
     let name = folded(rest);
     let instances: Vec<&Arc<Service>> = match route.pattern.id() {
@@ -164,7 +164,7 @@ fn write(context: &Context<'_>, change: Change) -> Result<Plan, Reply> {
     Ok(Plan::Write(Command::SharedNode(SharedNodeCommand::Change(service, change)), WriteAnswer::Empty))
 }
 
-/// The change with the service for which the caller is authorized; `None` if nothing is to be done.
+/// Converts an agent's change into one of the shared node, with the authorized service's name; `None` for a no-op.
 fn instance_change(context: &Context<'_>, change: Change) -> Result<Option<(ServiceName, InstanceChange)>, Reply> {
     let store = &context.view.store;
     let service_of = |id: &str, unknown: fn(String) -> Refused| {
@@ -253,11 +253,11 @@ fn check_row(spec: CheckSpec) -> Result<Check, SharedPortError> {
     })
 }
 
-/// Tells the application at once if this server's monitor would refuse a check. What a host name stands for is known
-/// only when the check runs, and monitors verify every address then.
+/// Refuses a change with a check whose target is outside this server's `monitor.allow`, so that the client learns it at
+/// once. Host names are not resolved here: their addresses are verified when the check runs.
 ///
 /// # Errors
-/// The refusal.
+/// A 400 response that names the check.
 pub fn verify_endpoints(change: &InstanceChange, monitor: &MonitorConfig) -> Result<(), Reply> {
     for check in change.checks().iter().filter(|check| check.ttl().is_none()) {
         let Some(definition) = &check.definition else { continue };

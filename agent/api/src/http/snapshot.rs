@@ -1,5 +1,5 @@
-//! `/v1/snapshot`: saves the catalog as an archive, and restores it. Archives are streamed between the agent that the client
-//! called and a server, so that no large body is forwarded as a whole.
+//! `/v1/snapshot`: saves the catalog as an archive, and restores it. Archives are streamed between the called agent and
+//! a server, so that no large body is forwarded as a whole.
 
 use super::{Context, options, wan};
 use crate::call::{Call, Consistency, Plan, Reply, RestoreOptions, Source};
@@ -19,7 +19,7 @@ pub(crate) fn save(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, 
     }))
 }
 
-/// Consul's route, whose clients expect no refusal for locks, and an empty response.
+/// Restores a snapshot by Consul's route. As in Consul, by default held locks do not prevent it, and no body is sent.
 pub(crate) fn restore(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let mut options = restore_options(context, call)?;
     options.allows_locked_folders |= call.params.get("beside-locks").is_none() && options.folder.is_none();
@@ -27,7 +27,8 @@ pub(crate) fn restore(context: &Context<'_>, call: &Call, _: &str) -> Result<Pla
     Ok(Plan::Stream(Source::Restore(call.secret().to_owned().into(), options)))
 }
 
-/// An agent without previews and folders would ignore their parameters, and restore everything. It lacks this route.
+/// Restores a snapshot and responds with a summary. A separate route, since an older agent would ignore `?dry-run` and
+/// `?folder`, and restore everything.
 pub(crate) fn restore_with_summary(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     Ok(Plan::Stream(Source::Restore(call.secret().to_owned().into(), restore_options(context, call)?)))
 }

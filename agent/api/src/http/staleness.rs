@@ -11,7 +11,7 @@ pub struct AgeLimits {
     pub is_cached: bool,
     pub is_stale: bool,
     pub max_stale: Option<Duration>,
-    /// `no-cache` and `must-revalidate` count as 0.
+    /// The `max-age` of `Cache-Control`; zero for `no-cache` and `must-revalidate`.
     pub max_age: Option<Duration>,
     stale_if_error: Option<Duration>,
 }
@@ -52,12 +52,12 @@ impl AgeLimits {
         self.is_cached || self.is_stale
     }
 
-    /// A cached response must be younger than this.
+    /// The age limit of a cached response while the servers are reachable.
     pub fn normal(&self) -> Duration {
         self.bounded(self.max_age)
     }
 
-    /// The limit while no newer response is available.
+    /// The age limit of a cached response while no newer one is available. `stale-if-error` may extend it.
     pub fn in_outage(&self) -> Duration {
         self.bounded(self.max_age.max(self.stale_if_error))
     }

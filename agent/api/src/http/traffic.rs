@@ -9,29 +9,29 @@ use serde::Deserialize;
 pub const PATH: &str = "/v1/health/traffic";
 /// The failure that a sidecar reports for a connection with another protocol at an HTTP listener.
 pub const NOT_HTTP: &str = "the caller does not speak HTTP";
-/// The failure that a sidecar reports if a public listener cannot connect to its program.
+/// The failure that a sidecar reports if its public listener cannot connect to the local application.
 pub const PROGRAM_UNREACHABLE: &str = "the target's proxy cannot reach its program";
 pub const PROGRAM_REMEDY: &str = "Start the program, or register the port that it listens on, and let a check connect to \
     it. The proxy's log has the address that it tries.";
 const TARGETS_MAX: usize = 200;
 const DENIALS_MAX: usize = 50;
 const INSTANCES_MAX: usize = 3;
-/// In bytes.
+/// Maximum length of each string in a report, in bytes.
 const TEXT_MAX: usize = 255;
 
-/// What one sidecar has counted in its window. It replaces that sidecar's previous report.
+/// The calls that one sidecar has counted in the last `WindowMs`. The report replaces the sidecar's previous one.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "PascalCase", deny_unknown_fields)]
 pub struct TrafficReport {
-    /// The caller; empty for a sidecar without a service.
+    /// The name of the calling service; empty for a sidecar without a service.
     pub service: String,
-    /// Distinguishes the sidecars of one node.
+    /// The sidecar's ID, which is unique on its node.
     #[serde(rename = "ID")]
     pub id: String,
     /// Whether the calls go through the mesh, so that intentions apply.
     pub mesh: bool,
     pub window_ms: u32,
-    /// The interval at which the sidecar reports at present.
+    /// The sidecar's current reporting interval, in milliseconds.
     pub interval_ms: u32,
     pub targets: Vec<TargetCalls>,
     /// The calls to `Service` that its proxy has denied.
@@ -42,17 +42,17 @@ pub struct TrafficReport {
     pub truncated: bool,
 }
 
-/// The calls to one target.
+/// The calls that a sidecar has made to one target service.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "PascalCase", deny_unknown_fields)]
 pub struct TargetCalls {
-    /// Empty for the requested names that have never had an instance.
+    /// The target's name; empty for the row that combines all requested names that have never had an instance.
     pub service: String,
-    /// A subset or a tag.
+    /// The subset or tag of the target that was requested, if any.
     pub subset: String,
-    /// Empty for the caller's own.
+    /// The target's datacenter; empty for that of the caller.
     pub datacenter: String,
-    /// Whether the calls are connections, and no requests.
+    /// Whether the counts are of TCP connections instead of HTTP requests.
     #[serde(rename = "TCP")]
     pub tcp: bool,
     /// Whether a call was sent without the mesh's mutual TLS.
@@ -65,13 +65,13 @@ pub struct TargetCalls {
     pub recovered: bool,
     /// The count in each bucket of the sidecar's latency histogram.
     pub latency: Vec<u32>,
-    /// A fixed phrase, without any part of a request.
+    /// The cause of the last failure, as a fixed phrase that contains no request data.
     pub last_failure: String,
-    /// The `HOST:PORT` of the instance at which that failure occurred, if any.
+    /// The `HOST:PORT` of the instance at which the last failure occurred, if any.
     pub failed_at: String,
-    /// The time since a call got 5xx or was undelivered; without such a call, since one got 4xx.
+    /// Milliseconds since a call got 5xx or was undelivered; without such a call, since one got 4xx.
     pub failure_age_ms: Option<u32>,
-    /// The time since the end of the last interval in which a call did neither.
+    /// Milliseconds since the end of the last interval in which a call was delivered and did not get 5xx.
     pub success_age_ms: Option<u32>,
     /// The instances that fail most or are slowest.
     pub instances: Vec<InstanceAverages>,
@@ -81,10 +81,10 @@ pub struct TargetCalls {
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "PascalCase", deny_unknown_fields)]
 pub struct InstanceAverages {
-    /// `HOST:PORT`
+    /// The instance's address as `HOST:PORT`.
     pub address: String,
     pub error_percent: u16,
-    /// In microseconds; 0 if it has not responded.
+    /// The average latency in microseconds; 0 if the instance has not responded.
     pub latency_us: u32,
 }
 
@@ -93,25 +93,25 @@ pub struct InstanceAverages {
 #[serde(default, rename_all = "PascalCase", deny_unknown_fields)]
 pub struct DeniedCalls {
     pub source: String,
-    /// Whether the calls are connections, and no requests.
+    /// Whether the counts are of TCP connections instead of HTTP requests.
     #[serde(rename = "TCP")]
     pub tcp: bool,
     pub calls: u32,
-    /// How many of them an intention that names the source has denied.
+    /// How many of the calls were denied by an intention that names the source.
     pub intended: u32,
-    /// The time since the last of them.
+    /// Milliseconds since the last denied call.
     pub failure_age_ms: Option<u32>,
 }
 
-/// The connections of one source that have failed at a proxy for one reason. To their caller, they merely end.
+/// The connections of one source that have failed at a proxy for one reason. The caller only sees them close.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "PascalCase", deny_unknown_fields)]
 pub struct FailedConnections {
     pub source: String,
-    /// A fixed phrase.
+    /// The cause of the failures, as a fixed phrase.
     pub failure: String,
     pub calls: u32,
-    /// The time since the last of them.
+    /// Milliseconds since the last failed connection.
     pub failure_age_ms: u32,
 }
 
@@ -189,7 +189,7 @@ impl TrafficReport {
     }
 }
 
-/// Only the leader has the reports.
+/// Routes the request to the leader, since only the leader keeps the reports.
 pub(super) fn at_leader(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     Ok(if context.view.leading { Plan::Composite(Box::new(Composite::Traffic)) } else { Plan::Leader })

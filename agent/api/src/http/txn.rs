@@ -26,7 +26,7 @@ pub(super) const OPS_MAX: usize = 128;
 
 /// Why an operation could not be read.
 enum OperationError {
-    /// The whole body is refused.
+    /// The whole request is refused with this response.
     Body(Reply),
     /// An operation has the wrong shape, so that the whole body is refused.
     Malformed(String),
@@ -135,9 +135,9 @@ fn failures(store: &Store, mut ops: Vec<TxnOp>, caller: &Caller) -> Vec<TxnFailu
     if let Outcome::Txn(Err(failures)) = outcome { failures } else { Vec::new() }
 }
 
-/// Whether a read can fail for this caller. That a row is missing is reported only to those who would see it.
+/// Whether a read operation can fail for this caller. A missing row is an error only if the caller may read it.
 ///
-/// Unlike in a query, checks stay so that they can be denied, and reads that cannot fail are not evaluated.
+/// Conditions such as `check-index` always can, if only by a denial. A dry run skips the reads that cannot fail.
 fn may_fail(look: &TxnLook, permissions: &dyn Authorizer) -> bool {
     match look {
         TxnLook::Key(key) => permissions.key_read(key),

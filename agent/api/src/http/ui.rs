@@ -29,7 +29,7 @@ pub(crate) fn overview(context: &Context<'_>, call: &Call, _: &str) -> Result<Pl
     read_all_nodes(context, call, Form::Overview, None)
 }
 
-/// The services that a service is a client of, and its own clients.
+/// The upstreams and downstreams of a service.
 pub(crate) fn topology(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     let service = require_name(name, "Missing service name")?;
     let kind = call.params.get("kind").ok_or_else(|| Reply::text(400, "Missing service kind"))?;
@@ -54,18 +54,18 @@ pub(super) fn gateway_intentions(context: &Context<'_>, call: &Call, name: &str)
     read(context, call, Query::Mesh(query), Encoding::default())
 }
 
-/// The services that another cluster may see: there is no other cluster.
+/// Lists the services that are exported to peers: always none, since lictor has no cluster peering.
 pub(crate) fn exported(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     read_all_nodes(context, call, Form::Absent, None)
 }
 
-/// The proxy to a metrics server: none can be configured.
+/// Serves Consul's proxy to a metrics server, which cannot be enabled in lictor.
 pub(crate) fn metrics_proxy(_: &Context<'_>, _: &Call, _: &str) -> Result<Plan, Reply> {
     Err(Reply::text(404, "Metrics proxy is not enabled"))
 }
 
 fn summary(context: &Context<'_>, call: &Call, subject: Option<String>, encoding: Encoding) -> Result<Plan, Reply> {
-    // `dispatch` applies `default_intention_policy`.
+    // This is only the ACL default; `dispatch` overrides it with `default_intention_policy`.
     let allows_by_default = context.facts.config.acl.allows_by_default();
     read(context, call, Query::Mesh(MeshQuery::Summary(SummaryQuery { subject, allows_by_default })), encoding)
 }
@@ -75,7 +75,7 @@ fn read_all_nodes(context: &Context<'_>, call: &Call, form: Form, fields: Option
     read(context, call, Query::Dump { node: None }, Encoding { form, filter, ..Encoding::default() })
 }
 
-/// Without a leader, the page shows what this server knows.
+/// Plans a read that becomes a stale read while there is no leader, so that the web page works during an outage.
 fn read(context: &Context<'_>, call: &Call, query: Query, encoding: Encoding) -> Result<Plan, Reply> {
     let plan = options::read_as(context, call, query, encoding)?;
     Ok(match plan {

@@ -26,11 +26,11 @@ pub struct Usage {
     services: usize,
     service_instances: usize,
     pub connect_service_instances: Instances,
-    /// All instances but those of a mesh and the servers' own service.
+    /// The number of instances, without proxies, gateways and the service `consul`.
     pub billable_service_instances: u64,
 }
 
-/// All fields are always present.
+/// The number of service mesh instances of each kind. All fields are always present.
 #[derive(Default, JsonSchema, Serialize)]
 #[schemars(rename = "MeshInstances")]
 #[serde(rename_all = "kebab-case")]
@@ -100,7 +100,7 @@ pub(crate) fn usage(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan,
     Ok(Plan::Answer(answer::told(context, call, consistency, Report { usage })))
 }
 
-/// Adds the usage of the other datacenters that have responded to that of this one, which comes first.
+/// Merges the datacenters' usage responses, of which the first is the local one. A header names those that failed.
 pub fn merge(mut replies: Vec<(&str, Reply)>, facts: &Facts, call: &Call) -> Reply {
     let read =
         |reply: &Reply| if reply.status == 200 { serde_json::from_slice::<Value>(&reply.body).ok() } else { None };

@@ -1,5 +1,5 @@
-//! Responses about other datacenters. A handler cannot see the WAN pool, so it plans a [`WanTopic`], and is called again
-//! with a [`WanStatus`].
+//! Responses about other datacenters. A handler cannot see the WAN pool, so it returns a plan with a [`WanTopic`], and
+//! the response is then built from a [`WanStatus`].
 
 use super::{Context, acl, options, wire};
 use crate::call::{Call, Composite, Plan, Reply, WanTopic, WriteAnswer};
@@ -17,9 +17,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// The datacenters that a response lacks because they did not respond, separated by commas.
+/// The header that lists the unreachable datacenters that a response omits, separated by commas.
 pub const MISSING: &str = "x-lictor-missing-datacenters";
-/// A secondary hears from its primary more often than this.
+/// The longest silence of the primary datacenter that a secondary does not count as replication lag.
 const HEARTBEAT_MAX: Duration = Duration::from_secs(3);
 
 /// What a server knows about other datacenters.
@@ -29,7 +29,7 @@ pub struct WanStatus {
     /// The other datacenters, nearest first, each with the reason if it is unreachable.
     pub datacenters: Vec<(String, Option<String>)>,
     pub replication: ReplicationStatus,
-    /// Only the leader of a primary has them.
+    /// The replication status of each secondary datacenter; known only to the leader of the primary.
     pub secondaries: Vec<SecondaryStatus>,
     /// Whether `primary_datacenter` is set.
     pub names_primary: bool,
@@ -42,14 +42,14 @@ pub struct WanStatus {
 #[serde(rename_all = "PascalCase")]
 pub struct SecondaryStatus {
     pub datacenter: String,
-    /// As it was last reported; 0 if that is unknown.
+    /// The primary's index up to which the secondary last reported having replicated; 0 if unknown.
     pub replicated_index: u64,
-    /// Why it may lack changes; empty if it is up to date.
+    /// Why the secondary may lack changes; empty if it is up to date.
     pub problem: String,
 }
 
 impl WanStatus {
-    /// This datacenter, and then the others.
+    /// The names of all datacenters, beginning with `own`.
     pub fn names<'a>(&'a self, own: &'a str) -> Vec<&'a str> {
         std::iter::once(own).chain(self.datacenters.iter().map(|(name, _)| name.as_str())).collect()
     }
@@ -58,14 +58,14 @@ impl WanStatus {
 /// The progress of replication, on the leader of a secondary.
 #[derive(Clone, Debug, Default)]
 pub struct ReplicationStatus {
-    /// When the copy was last known to be complete, or else when this leader began; `None` while it does not replicate.
+    /// When the replica was last known to be up to date, or else when this leader began; `None` if not replicating.
     pub confirmed: Option<Instant>,
     pub success_unix_ms: Option<u64>,
     /// The last error, with its Unix time in ms.
     pub error: Option<(u64, String)>,
     /// This datacenter's own rows that keep replication from starting.
     pub conflicts: Vec<String>,
-    /// The accessors of the tokens that came with an earlier state of the primary, and until when each is reported.
+    /// The accessors of deleted tokens that a rollback of the primary brought back, each with when its warning ends.
     pub returned: BTreeMap<Uuid, Instant>,
     /// Why Vault has not signed the intermediate CA.
     pub vault: Option<lictor_catalog::model::Condition>,
@@ -79,12 +79,12 @@ impl ReplicationStatus {
     }
 }
 
-/// The primary datacenter. Once replication has started, only an operator changes it, and not one server's configuration.
+/// The primary datacenter: the stored source of replication once it has started, and otherwise the configured one.
 pub fn primary<'a>(config: &'a Resolved, store: &'a Store) -> &'a str {
     store.replication().map_or(&config.primary_datacenter, |replication| &replication.source)
 }
 
-/// Whether the request has had no effect, because its server does not reach another datacenter.
+/// Whether a response says that the request had no effect because another datacenter was unreachable.
 pub fn is_datacenter_unreachable(reply: &Reply) -> bool {
     reply.status == 500 && reply.header(MISSING).is_some()
 }
@@ -98,7 +98,7 @@ pub(super) fn topic(topic: WanTopic) -> Plan {
     Plan::Composite(Box::new(Composite::Wan(topic)))
 }
 
-/// Whether this agent is a server in a WAN pool, alone or not.
+/// Whether this agent is a server in a WAN pool, even as its only member.
 pub(super) fn has_pool(context: &Context<'_>) -> bool {
     let facts = context.facts;
     facts.config.server
@@ -116,7 +116,7 @@ pub fn datacenters(context: &Context<'_>, call: &Call, status: &WanStatus) -> Re
     wire::reply(context, call, &status.names(&context.facts.config.datacenter))
 }
 
-/// Only the leader knows the progress of replication.
+/// Reports the status of replication. On a secondary the leader responds, since only it knows the progress.
 pub(crate) fn replication(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let config = &context.facts.config;
@@ -129,12 +129,12 @@ pub(crate) fn replication(context: &Context<'_>, call: &Call, _: &str) -> Result
     Ok(if context.view.leading { topic(WanTopic::Replication) } else { Plan::Leader })
 }
 
-/// Whether it is not Consul's `/v1/acl/replication`, which needs no token.
+/// Whether the request is for the operator's route, instead of Consul's `/v1/acl/replication`, which needs no token.
 fn is_operator_route(call: &Call) -> bool {
     call.path.starts_with("/v1/operator/")
 }
 
-/// Starts replication although it deletes this datacenter's own shared rows.
+/// Forces replication to start, although it deletes local rows that conflict with the primary's.
 pub(crate) fn start_replication(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let source = context.facts.config.primary_datacenter.clone();
@@ -147,7 +147,7 @@ pub(crate) fn start_replication(context: &Context<'_>, call: &Call, _: &str) -> 
     Ok(Plan::Write(Command::Replication(ReplicationCommand::Start { source, cas: None }), WriteAnswer::Empty))
 }
 
-/// Makes this datacenter independent, with the rows that it has copied.
+/// Stops replication, which makes this datacenter independent. The rows that were copied stay.
 pub(crate) fn stop_replication(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let configured = &context.facts.config.primary_datacenter;
@@ -167,7 +167,7 @@ pub(super) struct Replication<'a> {
     running: bool,
     source_datacenter: &'a str,
     replication_type: &'static str,
-    /// The primary's index. Policies, roles and tokens are copied together, so all three are equal.
+    /// The primary's last replicated index. The indexes for roles and tokens always equal it.
     replicated_index: u64,
     replicated_role_index: u64,
     replicated_token_index: u64,
@@ -200,7 +200,7 @@ pub fn replication_status(context: &Context<'_>, call: &Call, status: &WanStatus
     let enabled = confirmed.is_some();
 
     let is_operator_route = is_operator_route(call);
-    // Conflicts name policies and tokens.
+    // Conflicts name policies and tokens, so showing them requires `acl:read`.
     let may_read = is_operator_route && context.speaker.may.allows(Access::Read, Resource::Acl, "");
 
     let shown = Replication {

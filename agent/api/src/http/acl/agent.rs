@@ -7,7 +7,7 @@ use lictor_bodies::acl::AgentTokenGiven;
 use lictor_catalog::model::Secret;
 use lictor_config::AgentToken;
 
-/// Deprecated names that are still accepted.
+/// Deprecated names of the agent's tokens, which the path still accepts.
 const LEGACY_NAMES: [(&str, AgentToken); 5] = [
     ("acl_agent_master_token", AgentToken::Recovery),
     ("acl_agent_token", AgentToken::Agent),

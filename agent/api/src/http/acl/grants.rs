@@ -12,10 +12,10 @@ use uuid::Uuid;
 
 pub(super) const ALLOWED_CHARACTERS: &str = "Only lowercase alphanumeric characters, '-' and '_' are allowed";
 
-/// What receives the grants.
+/// The token or role that receives the grants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Grantee {
-    /// `local`: whether it is valid in this datacenter only.
+    /// A token. `local` says whether it is valid in this datacenter only.
     Token {
         local: bool,
     },

@@ -21,20 +21,20 @@ const SERVICES_MAX: usize = 64;
 const NODE_MAX: usize = 256;
 const TTL_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
-/// An invitation for either a group or a node.
+/// An invitation, which lets a group of machines or a single node enrol in the cluster.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "PascalCase", deny_unknown_fields)]
 pub(crate) struct InvitationDefinition {
-    /// Any number of machines may enrol, under names that begin with this.
+    /// The prefix of the node names under which any number of machines may enrol.
     group: String,
-    /// One machine may enrol, under this name.
+    /// The node name under which a single machine may enrol.
     node: String,
     /// The services that the machines may register.
     services: Vec<String>,
-    /// How long it is valid, such as `24h`; by default until it is revoked.
+    /// How long the invitation is valid, such as `24h`; by default until it is revoked.
     #[serde(rename = "ExpirationTTL")]
     ttl: String,
-    /// The machines run with `disable_gossip`, and never get the gossip key.
+    /// Whether the machines run with `disable_gossip`, and never get the gossip key.
     no_gossip: bool,
 }
 
@@ -61,7 +61,7 @@ enum DefinitionError {
     Ttl(String),
 }
 
-/// Whether a node of this name can be invited. The name is substituted into claim assertions, which other characters could change.
+/// Whether a node name has only characters that are safe to substitute into `auto_config`'s claim assertions.
 pub fn is_plain_name(node: &str) -> bool {
     node.chars().all(|c| c.is_alphanumeric() || matches!(c, '-' | '_' | '.'))
 }
@@ -110,7 +110,7 @@ pub(crate) fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan
     Ok(Plan::Write(Command::Enrolment(EnrolmentCommand::Invite(Box::new(invitation))), WriteAnswer::Empty))
 }
 
-/// The response to `create`, which the log cannot provide: it has no secret.
+/// The response to `create`, with the invitation's secret. The Raft log lacks the secret, so it is passed in.
 pub fn created(id: Uuid, secret: &Secret, config: &Resolved, view: &View, pretty: bool) -> Reply {
     let invitation = NewInvitation {
         id,

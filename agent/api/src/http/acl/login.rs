@@ -37,7 +37,7 @@ pub(crate) fn login(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan,
     Ok(Plan::Granted(command, WriteAnswer::Acl(Shown::Plain)))
 }
 
-/// The command that creates the token of a login whose bearer token has proved this identity.
+/// Builds the command that creates a login's token. `identity` comes from the verified bearer token.
 pub fn token(acl: &Acl, login: &Login, identity: &Identity, datacenter: &str, unix_ms: u64) -> Result<Command, Reply> {
     let Login { method, meta, .. } = login;
     let grants = apply_binding_rules(acl, &method.name, identity, datacenter);

@@ -95,7 +95,7 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan
     })
 }
 
-/// Also deletes the method's binding rules and the tokens of its logins.
+/// Deletes an auth method, with its binding rules and the tokens of its logins.
 pub(crate) fn delete(context: &Context<'_>, _: &Call, name: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     let key = AclKey::Method(require_present(name, "auth method name")?.to_owned());
@@ -230,7 +230,7 @@ fn interpolation_error(bad: &InterpolationError) -> String {
     format!("error interpreting template: {bad}")
 }
 
-/// Substitutes an identity's variables into `text`. Empty ones become `blank`.
+/// Substitutes an identity's variables into `text`. An empty variable is replaced by `blank`.
 pub(super) fn interpolate_identity(text: &str, identity: &Identity, blank: &str) -> Result<String, InterpolationError> {
     interpolate(text, |expression| {
         let value = identity.variable(expression);
@@ -240,7 +240,7 @@ pub(super) fn interpolate_identity(text: &str, identity: &Identity, blank: &str)
     })
 }
 
-/// The fields that a selector may use.
+/// The fields of an identity that a binding rule's selector may use.
 pub(super) const fn fields(identity: &Identity) -> Fields {
     match identity {
         Identity::Jwt(_) => LOGIN,

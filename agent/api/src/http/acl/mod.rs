@@ -33,14 +33,14 @@ use serde::de::DeserializeOwned;
 use std::fmt::Display;
 use uuid::Uuid;
 
-/// Marks a response from which ACLs have removed rows.
+/// The header that marks a response from which ACLs have removed rows.
 pub const FILTERED: &str = "x-consul-results-filtered-by-acls";
-/// On a denial: the rule that the caller's token lacks, in the syntax of a policy.
+/// The header of a denial that names the rule that the caller's token lacks, in the syntax of a policy.
 pub const MISSING_RULE: &str = "x-lictor-missing-rule";
 
-/// Go's zero time, which its clients send for an unset timestamp.
+/// Go's zero time, which Go clients send for an unset timestamp.
 pub(super) const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
-/// The ids of built-in policies and tokens begin with this.
+/// The prefix of the ids of built-in policies and tokens.
 const RESERVED_ID_PREFIX: &str = "00000000-0000-0000-0000-0000000000";
 
 /// The response to a caller that lacks a permission.
@@ -62,8 +62,7 @@ pub fn token_error(why: TokenError, permission: Permission) -> Reply {
     Reply::text(status, why.to_string())
 }
 
-/// Whether a response is that of [`token_error`] to an unknown token. Another agent may have made it, so only its text
-/// tells.
+/// Whether a response reports an unknown token. The text is compared, since the response may come from another agent.
 pub fn is_unknown_token(reply: &Reply) -> bool {
     matches!(reply.status, 403 | 500) && reply.body.ends_with(TOKEN_NOT_FOUND.as_bytes())
 }
@@ -73,8 +72,8 @@ fn require_enabled(context: &Context<'_>) -> Result<(), Reply> {
     if context.facts.config.acl.enabled { Ok(()) } else { Err(Reply::text(401, "ACL support disabled")) }
 }
 
-/// As [`require_enabled`], and returns whether this server is the leader and has created the built-in policies and
-/// tokens.
+/// Whether this server is the leader and has created the built-in policies and tokens. Fails with 401 if ACLs are
+/// disabled.
 fn is_ready_leader(context: &Context<'_>) -> Result<bool, Reply> {
     require_enabled(context)?;
     Ok(context.view.leading && context.view.store.acl().is_founded())
@@ -85,12 +84,12 @@ fn parse_definition<T: JsonSchema + DeserializeOwned>(call: &Call, kind: &'stati
     decode_body(call).map_err(|error| decoding_error(&format!("{kind} decoding failed"), error))
 }
 
-/// The response to any other body that does not decode.
+/// The response to an undecodable body that is not the definition of a policy, role, token and so on.
 fn body_error(error: impl Into<BodyError>) -> Reply {
     decoding_error("Failed to decode request body", error.into())
 }
 
-/// `prefix` begins the text of the error. The rest begins like one of Go's, because Consul's clients match on both.
+/// The 400 for an undecodable body. Its text is `prefix` and a Go-style error, since Consul's clients match on both.
 fn decoding_error(prefix: &str, error: BodyError) -> Reply {
     match error {
         BodyError::Empty | BodyError::UnknownField(_) => Reply::text(400, format!("{prefix}: {error}")),
@@ -112,7 +111,7 @@ fn invalid_request(text: impl Into<String>) -> Reply {
     Reply::text(500, text)
 }
 
-/// The id or name at the end of a path.
+/// Returns `text`, the id or name at the end of a path, or fails with 400 if it is empty.
 fn require_present<'t>(text: &'t str, what: &str) -> Result<&'t str, Reply> {
     if text.is_empty() { Err(Reply::text(400, format!("Missing {what}"))) } else { Ok(text) }
 }
@@ -135,7 +134,7 @@ fn invalid_id_error(kind: &'static str) -> Reply {
     invalid_request(format!("failed acl {kind} lookup: index error: UUID must be 36 characters"))
 }
 
-/// Whether a name consists only of letters, digits, `-` and `_`, and of at most `max` of them.
+/// Whether a name consists of 1 to `max` ASCII letters, digits, `-` and `_`.
 fn is_valid_name(name: &str, max: usize) -> bool {
     (1..=max).contains(&name.len()) && name.bytes().all(|c| c.is_ascii_alphanumeric() || matches!(c, b'-' | b'_'))
 }

@@ -92,7 +92,7 @@ pub fn normalize(body: &Value) -> Result<Value, Reply> {
     Ok(json!(WirePolicy::from(&policy)))
 }
 
-/// The policy without its id and its parsed rules.
+/// Converts a definition into a policy whose id is not yet set and whose rules are not yet parsed.
 fn unparsed_policy(body: PolicyDefinition) -> AclPolicy {
     let PolicyDefinition { name, rules: text, description, datacenters, .. } = body;
     AclPolicy { name, text, description, datacenters, ..AclPolicy::default() }

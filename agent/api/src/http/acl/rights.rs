@@ -14,7 +14,7 @@ use lictor_catalog::model::{AclPolicy, Token};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-/// Maximum number of questions in one request.
+/// Maximum number of permissions that one request may test.
 const QUESTIONS_MAX: usize = 64;
 
 /// A permission, and whether the token has it.
@@ -52,11 +52,11 @@ pub(in crate::http) struct Reason {
     rule: Option<String>,
     /// The names of the policies that have this rule.
     policies: Vec<String>,
-    /// A rule that would allow it.
+    /// A rule that would allow the denied access.
     missing: Option<String>,
 }
 
-/// Why the client's token, or another one, allows something or does not.
+/// Explains why the client's token, or another token, is allowed or denied an access.
 pub(crate) fn why(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
 

@@ -63,7 +63,7 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan
     Ok(Plan::Write(Command::Acl(command), WriteAnswer::Acl(Shown::Plain)))
 }
 
-/// Validates the definition of a role, and returns it as a read would show it. Its policies are only names.
+/// Validates the definition of a role, and returns it as a read would show it. Linked policies are not looked up.
 pub fn normalize(body: &Value) -> Result<Value, Reply> {
     let mut body: RoleDefinition = parse_document(body)?;
     let policies = body.policies.drain(..).map(|link| (Uuid::nil(), link.name)).collect();
@@ -72,7 +72,7 @@ pub fn normalize(body: &Value) -> Result<Value, Reply> {
     Ok(json!(WireRole::of(&role, &linked)))
 }
 
-/// The role without its id.
+/// Validates a definition, and converts it into a role whose id is not yet set.
 fn validate(acl: &Acl, body: RoleDefinition) -> Result<AclRole, Reply> {
     let RoleDefinition { name, description, policies, service_identities, node_identities, templated_policies, .. } =
         body;

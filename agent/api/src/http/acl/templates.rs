@@ -50,7 +50,7 @@ pub(crate) fn preview(context: &Context<'_>, call: &Call, name: &str) -> Result<
     Ok(Plan::Answer(wire::reply(context, call, &WirePolicy::from(&policy))))
 }
 
-/// A name with which a template cannot be filled in.
+/// The error for a name that is invalid as the variable of a policy template.
 #[derive(Debug, thiserror::Error)]
 #[error("{kind} identity {name:?} has an invalid name. {ALLOWED_CHARACTERS}")]
 pub(super) struct NameError {
@@ -58,7 +58,7 @@ pub(super) struct NameError {
     name: String,
 }
 
-/// Whether a template can be filled in with this name.
+/// Checks that `name` is valid as the variable of this policy template.
 pub(super) fn check(template: PolicyTemplate, name: &str) -> Result<(), NameError> {
     if !template.takes_name() || lictor_catalog::acl::is_identity_name(name) {
         return Ok(());

@@ -141,7 +141,7 @@ fn new_token(context: &Context<'_>, acl: &Acl, body: TokenDefinition) -> Result<
 
 /// The row of a token, with the client's spelling of its id and times where that differs from the canonical form.
 pub fn spelled(token: Token, written: TokenSpelling) -> AclRow {
-    /// RFC 3339 allows any number of digits; Go writes at most 35 bytes.
+    /// Maximum length of a stored spelling, in bytes. RFC 3339 has no limit; Go writes at most 35 bytes.
     const TEXT_MAX: usize = 64;
     let unusual = |text: String, usual: Option<String>| match usual {
         Some(usual) if usual != text && text.len() <= TEXT_MAX => text,
@@ -155,7 +155,7 @@ pub fn spelled(token: Token, written: TokenSpelling) -> AclRow {
     AclRow::spelled(token, spelling)
 }
 
-/// An accessor or a secret that the client chose. None may serve as the other, even of another token.
+/// Parses an accessor or secret that the client chose. Refuses an id that is reserved, or in use as either of them.
 fn client_chosen_id(acl: &Acl, text: &str, name: &str) -> Result<Option<Uuid>, Reply> {
     if text.is_empty() {
         return Ok(None);
@@ -199,7 +199,7 @@ fn expiry(body: &TokenDefinition, now_ms: u64) -> Result<Option<u64>, Reply> {
     Ok(Some(expires_at_ms))
 }
 
-/// `ExpirationTime`; empty if there is none.
+/// The body's `ExpirationTime`; empty if it is absent or Go's zero time.
 fn expiration_time(body: &TokenDefinition) -> &str {
     if body.expiration_time == ZERO_TIME { "" } else { &body.expiration_time }
 }

@@ -25,7 +25,7 @@ pub(in crate::http) fn undo_service(_: &Context<'_>, _: &Call, id: &str) -> Resu
     Ok(Plan::local(Change::EndDrain(service_id(id)?)))
 }
 
-/// The empty id would mean the node.
+/// Parses the service id in the path. An empty id is refused, since it would drain the whole node.
 fn service_id(id: &str) -> Result<ServiceId, Reply> {
     require_name(id, "Missing service ID").map(ServiceId::from)
 }
@@ -47,7 +47,7 @@ fn duration(call: &Call) -> Result<Option<Duration>, Reply> {
     }
 }
 
-/// An empty value is refused: it may be an unset variable of a script that relies on the condition.
+/// Parses `?min-available`. An empty value is refused, since it may come from a script's unset variable.
 fn min_available(call: &Call) -> Result<u64, Reply> {
     let Some(text) = call.params.get("min-available") else { return Ok(0) };
     let invalid =

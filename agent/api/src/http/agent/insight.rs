@@ -14,12 +14,12 @@ pub(crate) fn metrics(context: &Context<'_>, call: &Call, _: &str) -> Result<Pla
     Ok(Plan::Survey(Survey::Metrics { prometheus }))
 }
 
-/// The metrics of each interval as it ends, until the client goes away.
+/// Streams the metrics of each interval as it ends, until the client disconnects.
 pub(crate) fn metrics_stream(_: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     Ok(Plan::Stream(Source::Figures(Box::new(call.clone()))))
 }
 
-/// The media types that Consul accepts for Prometheus, including its versioned plain text.
+/// Whether an `Accept` header asks for Prometheus' format, by one of the media types that Consul recognizes.
 fn wants_prometheus(accept: &str) -> bool {
     accept.split(',').any(|choice| {
         let mut parts = choice.split(';').map(str::trim);
@@ -28,14 +28,14 @@ fn wants_prometheus(accept: &str) -> bool {
     })
 }
 
-/// Log lines from now on, until the client goes away.
+/// Streams new log lines until the client disconnects.
 pub(crate) fn monitor(_: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let word = call.params.get("loglevel").filter(|word| !word.is_empty()).unwrap_or("INFO");
     let level = LogLevel::named(word).ok_or_else(|| Reply::text(400, format!("Unknown log level: {word}")))?;
     Ok(Plan::Stream(Source::Log { level, json: call.params.has("logjson"), call: Box::new(call.clone()) }))
 }
 
-/// Memory, processors, disk and system.
+/// Reports the memory, processors, disk and operating system of the agent's machine.
 pub(crate) fn host(_: &Context<'_>, _: &Call, _: &str) -> Result<Plan, Reply> {
     Ok(Plan::Survey(Survey::Host))
 }

@@ -84,7 +84,7 @@ fn raft(context: &Context<'_>) -> BTreeMap<&'static str, String> {
     };
 
     let voters = view.servers.iter().filter(|server| server.voter).count();
-    // Committed entries are applied at once, so both have the same index.
+    // Committed entries are applied at once, so the commit index equals the applied index.
     let applied = view.applied.0.to_string();
     let last = view.last_index(context.facts.node_id);
     let peers = view.servers.iter().filter(|server| server.voter && server.id != context.facts.node_id).count();

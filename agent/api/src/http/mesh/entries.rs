@@ -9,7 +9,7 @@ use lictor_catalog::{Command, Index, MeshCommand, MeshQuery, Query};
 use std::fmt::Display;
 use std::sync::Arc;
 
-/// One entry (`kind/name`), those of a kind, or all.
+/// Reads one config entry (`kind/name`), all entries of a kind, or all entries.
 pub(crate) fn read(context: &Context<'_>, call: &Call, path: &str) -> Result<Plan, Reply> {
     let kind = |word| Kind::parse(word).map_err(invalid);
     let (query, filter) = match path.split_once('/') {
@@ -54,7 +54,7 @@ pub(crate) fn delete(context: &Context<'_>, call: &Call, path: &str) -> Result<P
     Ok(Plan::Write(Command::Mesh(MeshCommand::Delete { kind, name: name.to_owned(), cas }), answer))
 }
 
-/// As [`prepare`], with the further rules for what clients write.
+/// Runs [`prepare`] on an entry that a client writes, and also checks its name and that Envoy would accept it.
 pub fn validate(entry: &mut ConfigEntry) -> Result<(), Reply> {
     crate::http::id_limit::entry(entry.name())?;
     // No path can name such an entry, so it could not be deleted.
@@ -64,7 +64,7 @@ pub fn validate(entry: &mut ConfigEntry) -> Result<(), Reply> {
     prepare(entry).and_then(|()| support::check(entry)).map_err(invalid)
 }
 
-/// Makes a decoded entry ready to be proposed.
+/// Normalizes and validates a decoded entry before it is proposed to Raft.
 ///
 /// # Errors
 /// If it is invalid by itself.
@@ -83,7 +83,7 @@ pub fn prepare(entry: &mut ConfigEntry) -> Result<(), Invalid> {
     Ok(())
 }
 
-/// Only Consul's text for a filter that ends after a selector is known.
+/// Formats a filter error: in Consul's wording if the filter ends after a selector, and otherwise in lictor's.
 fn in_consuls_words(error: &FilterError, filter: &str) -> String {
     const EXPECTED: &str = r#""!=", ".", "==", "[", [ \t\r\n] or [a-zA-Z0-9_]"#;
     let offset = filter.len();

@@ -12,17 +12,17 @@ use lictor_catalog::query::bare_name;
 use lictor_catalog::{Authorizer as _, Command, MeshCommand, MeshQuery, Query};
 use std::sync::Arc;
 
-/// Maximum number of names in one `match`.
+/// Maximum number of service names in one request to `/v1/connect/intentions/match`.
 const NAMES_MAX: usize = 256;
 const BAD_ID: &str = "failed config entry lookup: index error: UUID must be 36 characters";
 
-/// Also without Connect.
+/// Lists all intentions, even if Connect is disabled.
 pub(crate) fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let filter = options::filter(call, shape::INTENTION)?.map(Arc::new);
     options::read_as(context, call, Query::Mesh(MeshQuery::Intentions), Encoding { filter, ..Encoding::default() })
 }
 
-/// The intentions that apply to each of these services.
+/// Lists the intentions that apply to each service in `?name`.
 pub fn matched(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let side = match required(call, "by")? {
         "source" => Side::Source,
@@ -66,7 +66,7 @@ pub(crate) fn delete(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan
     write(context, call, IntentionChange::Delete { source, destination }, WriteAnswer::Boolean)
 }
 
-/// The leader generates the ID.
+/// Creates an intention, whose ID the leader generates.
 pub(crate) fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let body: Intention = document(call).map_err(|cause| invalid(format!("Failed to decode request body: {cause}")))?;
@@ -98,7 +98,7 @@ pub(crate) fn delete_by_id(context: &Context<'_>, call: &Call, id: &str) -> Resu
 fn write(context: &Context<'_>, call: &Call, change: IntentionChange, answer: WriteAnswer) -> Result<Plan, Reply> {
     options::here(context, call)?;
     enabled(context)?;
-    // The command is authorized again, but Consul refuses these requests without a reason.
+    // The command is authorized later too. This early check gives Consul's denial, which names no reason.
     if let Some(destination) = change.destination(context.view.store.config_entries())
         && let Err(right) = context.speaker.may.ask(Access::Write, Resource::Intention, destination)
         && context.view.leading
@@ -117,7 +117,7 @@ fn write(context: &Context<'_>, call: &Call, change: IntentionChange, answer: Wr
     Ok(Plan::Write(Command::Mesh(MeshCommand::Intention(change)), answer))
 }
 
-/// The fields of a body that a client can write. What would narrow the intention is refused rather than dropped.
+/// Clears the fields that the server sets. Refuses `JWT` and `SourcePeer`, as dropping them would widen the intention.
 fn writable_fields(body: Intention) -> Result<Intention, &'static str> {
     if body.jwt.is_some() || !body.source_peer.is_empty() {
         return Err("JWT and SourcePeer cannot be set on a single intention; write a service-intentions config entry");
@@ -125,7 +125,7 @@ fn writable_fields(body: Intention) -> Result<Intention, &'static str> {
     Ok(Intention { id: String::new(), created_at: String::new(), updated_at: String::new(), ..body })
 }
 
-/// An intention that is written by ID.
+/// Validates an intention that is written by ID, and sets its ID and timestamps.
 fn with_timestamps(context: &Context<'_>, body: Intention, id: String) -> Result<Box<Intention>, Reply> {
     body.validate_with_id().map_err(invalid)?;
     let now = wire::rfc3339(context.unix_ms);

@@ -15,7 +15,7 @@ use lictor_catalog::query::{EndpointQuery, Origin};
 use lictor_catalog::{MeshQuery, Query};
 use serde::de::DeserializeOwned;
 
-/// How a service is reached. A POST carries overrides.
+/// Reads the compiled discovery chain of a service. The body of a POST holds overrides.
 pub(crate) fn chain(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     let service = require_name(name, "Missing chain name")?;
     let elsewhere = call.params.get("compile-dc").filter(|name| !name.is_empty());
@@ -28,7 +28,7 @@ pub(crate) fn chain(context: &Context<'_>, call: &Call, name: &str) -> Result<Pl
         .map_err(failed_read)
 }
 
-/// Peers and what is exported to them: always none.
+/// Lists the peerings, of which there are never any: lictor has no cluster peering.
 pub(crate) fn none(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::read_as(context, call, Query::Authority, Encoding { form: Form::Absent, ..Encoding::default() })
 }
@@ -38,7 +38,7 @@ pub(crate) fn ingress(context: &Context<'_>, call: &Call, name: &str) -> Result<
     endpoints(context, call, name, Origin::Ingress, true)
 }
 
-/// The instances through which a service is reached.
+/// Reads the instances through which the mesh reaches a service, such as its proxies or ingress gateways.
 pub(super) fn endpoints(
     context: &Context<'_>,
     call: &Call,
@@ -60,13 +60,13 @@ pub(crate) fn of_gateway(context: &Context<'_>, call: &Call, name: &str) -> Resu
     read(context, call, MeshQuery::GatewayServices(require_name(name, "Missing gateway name")?))
 }
 
-/// What an agent merges into the registration of a proxy.
+/// Reads the defaults from config entries that an agent merges into the registration of a proxy.
 pub(crate) fn defaults(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     let upstreams = call.params.all("upstream").map(str::to_owned).collect();
     read(context, call, MeshQuery::Defaults(require_name(name, "Missing service name")?, upstreams))
 }
 
-/// The caller names the default policy, because that of its own agent applies, which a server does not know.
+/// Reads the upstreams that intentions allow a service. `?default-allow` passes the calling agent's default policy.
 pub(super) fn implicit_upstreams(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     let service = require_name(name, "Missing service name")?;
     read(context, call, MeshQuery::ImplicitUpstreams { service, allows_by_default: call.params.has("default-allow") })
@@ -76,19 +76,19 @@ fn read(context: &Context<'_>, call: &Call, query: MeshQuery) -> Result<Plan, Re
     options::read(context, call, Query::Mesh(query))
 }
 
-/// The body as a document of the mesh. Unknown keys are ignored.
+/// Decodes the body into a mesh type, such as an intention. Unknown keys are ignored.
 fn document<T: DeserializeOwned>(call: &Call) -> Result<T, BodyError> {
     let value = Some(json(call)?).filter(|value| value.is_object()).ok_or(BodyError::NoObject)?;
     let (document, _unknown_keys) = lictor_notation::weak::decode(&value)?;
     Ok(document)
 }
 
-/// Consul answers with 500 whatever is wrong with a request that it could decode.
+/// The response to a request that decodes but is invalid: 500, as in Consul.
 fn invalid(cause: impl ToString) -> Reply {
     Reply::text(500, cause.to_string())
 }
 
-/// Consul's reads of the mesh have the headers of a query even when they fail.
+/// Adds the headers of a blocking query to a 500 response, as Consul does for failed reads of the mesh.
 pub(super) fn failed_read(reply: Reply) -> Reply {
     if reply.status != 500 {
         return reply;

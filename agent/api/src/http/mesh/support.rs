@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::LazyLock;
 
-/// Maximum length of a regular expression, in bytes. Parsing takes about a hundred times as much memory, before permissions are checked.
+/// Maximum length of a regular expression, in bytes. Parsing precedes authorization, and takes about 100 times that.
 const REGEX_LENGTH_MAX: usize = 64 << 10;
-/// Words in those errors of `regex_lite` that are also errors in RE2.
+/// Substrings of the error messages of `regex_lite` for patterns that RE2 rejects too.
 const REGEX_ERRORS: [&str; 7] = [
     "look-around",
     "open group",
@@ -23,9 +23,9 @@ const REGEX_ERRORS: [&str; 7] = [
     "uncounted repetition",
     "min bigger",
 ];
-/// RE2's limit.
+/// The largest repetition count that RE2 accepts, as in `a{1000}`.
 const REPETITIONS_MAX: u64 = 1000;
-/// Envoy's limit.
+/// The largest number of entries that Envoy accepts for the hash ring of a load balancer.
 const RING_SIZE_MAX: u64 = 8 << 20;
 /// The HTTP status codes that Envoy's enumeration `StatusCode` defines.
 const ENVOY_STATUSES: [RangeInclusive<u64>; 12] = [
@@ -42,13 +42,13 @@ const ENVOY_STATUSES: [RangeInclusive<u64>; 12] = [
     500..=508,
     510..=511,
 ];
-/// The keys below which users choose the names.
+/// The keys of config entries whose nested keys are chosen by users.
 const FREE_FORM_KEYS: [&str; 6] = ["Meta", "LegacyMeta", "Config", "Arguments", "RequestHeaders", "ResponseHeaders"];
 
-/// A back reference, another escape, a class, or the upper count of a repetition.
+/// Matches one token of a regex: a back reference (group 1), an escape, a class, or a repetition (limit in group 2).
 static REGEX_TOKEN: LazyLock<Regex> =
     LazyLock::new(|| regex(r"(\\[1-9])(?:\D|$)|\\x\{|\\.|\[(?:\\.|[^\]])*\]|\{(?:\d+,)?(\d+),?\}"));
-/// A header value in which each `%` is doubled, or belongs to a variable.
+/// Matches a header value that Envoy accepts: each `%` is doubled, or belongs to a variable.
 static HEADER_VALUE: LazyLock<Regex> =
     LazyLock::new(|| regex(r"^(?:[^%\r\n\x00]|%%|%[A-Z0-9_]+(?:\(.*\))?(?::\d+)?%)*$"));
 
@@ -155,7 +155,7 @@ fn header_problem(changes: &Value) -> Option<String> {
     })
 }
 
-/// Finds a host that two services of a listener have, with or without the listener's port.
+/// Finds a host that two services of an ingress listener share, with or without the listener's port.
 fn duplicate_host_problem(listener: &Value) -> Option<String> {
     let port = format!(":{}", listener["Port"]);
     let mut owners = BTreeMap::new();
@@ -172,7 +172,7 @@ fn duplicate_host_problem(listener: &Value) -> Option<String> {
     None
 }
 
-/// The extensions of this entry that no proxy applies, and whether traffic is denied for the lack of each.
+/// The entry's Envoy extensions that no proxy applies, each with whether traffic is denied as a result.
 pub fn unsupported_extensions(entry: &ConfigEntry) -> impl Iterator<Item = (&str, bool)> {
     let extensions = match entry {
         ConfigEntry::ServiceDefaults(defaults) => &defaults.envoy_extensions[..],
@@ -210,7 +210,7 @@ fn lacks_authz_service(extension: &Value) -> bool {
     extension["Name"] == "builtin/ext-authz" && !arguments.contains("grpcservice") && !arguments.contains("httpservice")
 }
 
-/// Warnings about settings that are not applied, or that weaken the mesh. For a valid entry they are ASCII, as a header requires.
+/// Warnings about settings that are not applied, or that weaken the mesh. ASCII for a valid entry, to fit a header.
 pub fn warnings(entry: &ConfigEntry) -> Vec<String> {
     use lictor_catalog::mesh::Kind::{
         ApiGateway, ExportedServices, FileSystemCertificate, HttpRoute, InlineCertificate, JwtProvider, TcpRoute,

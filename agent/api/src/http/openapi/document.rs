@@ -1,4 +1,4 @@
-//! The document itself, generated from the table of routes.
+//! Generates the OpenAPI document from the table of routes.
 
 use super::param::{self, Param};
 use super::{Content, Doc, Other, generator};
@@ -8,7 +8,7 @@ use schemars::SchemaGenerator;
 use schemars::generate::Contract;
 use serde_json::{Map, Value, json};
 
-/// The schema of a request may have fewer required fields than that of a response, so each kind has its own generator.
+/// Separate schema generators for requests and responses, since a request may have fewer required fields.
 struct Schemas {
     read: SchemaGenerator,
     written: SchemaGenerator,
@@ -101,12 +101,12 @@ fn content(contents: &[Content], schemas: &mut SchemaGenerator) -> Map<String, V
     contents.iter().map(media_type).collect()
 }
 
-/// The first word of the path after the version.
+/// The OpenAPI tag of a route: the first word of its path after the version.
 fn tag(route: &Route) -> &'static str {
     route.pattern.template().split(['/', '.']).nth(2).unwrap_or_default()
 }
 
-/// `getHealthService`, `getQueryByIdExecute`.
+/// The `operationId` of a route, such as `getHealthService` or `getQueryByIdExecute`.
 fn operation_id(route: &Route) -> String {
     let words = route.pattern.template().split(['/', '-', '.', '_']).skip(2);
     words.fold(route.method.as_str().to_ascii_lowercase(), |mut id, word| {

@@ -47,7 +47,7 @@ impl BodySchema {
         let Some(known) = schema["properties"].as_object() else {
             return fields.values().try_for_each(|value| self.check_value(additional, value));
         };
-        // The keys of a provider's settings are its own.
+        // In an object that allows any key, such as Vault's settings, `Namespace` is an ordinary key.
         let has_own_keys = *additional == Value::Bool(true);
         fields.iter().try_for_each(|(name, value)| {
             if let Some((_, scopes)) = SCOPES.iter().find(|(scope, _)| !has_own_keys && same(scope, name)) {
@@ -62,7 +62,7 @@ impl BodySchema {
         })
     }
 
-    /// Resolves a reference to its schema; also if `null` is an alternative.
+    /// Follows a schema's `$ref`, also within the `anyOf` of a nullable type. Returns other schemas unchanged.
     fn resolve<'s>(&'s self, schema: &'s Value) -> &'s Value {
         let branches = schema["anyOf"].as_array().into_iter().flatten();
         let reference = branches.chain([schema]).find_map(|branch| branch["$ref"].as_str());
@@ -70,7 +70,7 @@ impl BodySchema {
     }
 }
 
-/// Fields that every object may have, but only with the default value.
+/// Consul Enterprise's fields, with their plurals for errors. Any object may have them, but only empty or `default`.
 const SCOPES: [(&str, &str); 2] = [("Namespace", "Namespaces"), ("Partition", "Partitions")];
 
 /// An unknown field, reported in the words of Go's decoder.

@@ -1,10 +1,10 @@
-//! The schemas of the mesh's documents. `lictor_catalog::mesh` has their types, which Consul's rules for config entries
-//! decode. These schemas list only the main fields, and a test checks that the types have them.
+//! The OpenAPI schemas of the mesh's JSON documents, whose Rust types are in `lictor_catalog::mesh`. The schemas list
+//! only the main fields, and a test checks that the types have them.
 
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// An object with the fields that Consul documents.
+/// A free-form JSON object, for which Consul's documentation lists the fields.
 pub(in crate::http) type Document = BTreeMap<String, Value>;
 
 lictor_bodies::schemas! {

@@ -1,8 +1,8 @@
 //! `/v1/openapi.json`: the OpenAPI 3.1 description of the API, generated from the table of routes that serves it.
 //!
-//! Each route describes its purpose, parameters and responses ([`Doc`]). The parameters are defined in [`param`]. Responses
-//! are described by the types that are serialised, and requests by the types of [`lictor_bodies`], which are decoded.
-//! [`fields`] refuses requests with unknown fields.
+//! Each route describes its purpose, parameters and responses ([`Doc`]). The parameters are defined in [`param`].
+//! Responses are described by the types that are serialised, and requests by the types of [`lictor_bodies`], which are
+//! decoded. [`fields`] refuses requests with unknown fields.
 //!
 //! One extension tells clients what to rely on: `x-refused` on a parameter is the status for a value that does not
 //! match its schema, or that names nothing. Without it, any value is accepted.
@@ -22,7 +22,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 /// The documentation of an operation.
 #[derive(Clone, Copy, Debug)]
 pub struct Doc {
-    /// One sentence, without the full stop.
+    /// The operation's summary: one sentence, without the full stop.
     pub summary: &'static str,
     pub params: &'static [&'static [Param]],
     /// The body of a request, if the operation reads one.
@@ -31,7 +31,7 @@ pub struct Doc {
     pub body_required: bool,
     /// The possible bodies of a response: several if a parameter or header chooses, none if there is no body.
     pub answers: &'static [Content],
-    /// Other statuses of this operation, and their meaning.
+    /// The operation's responses with a status other than 200.
     pub others: &'static [Other],
 }
 
@@ -43,7 +43,7 @@ pub enum Content {
     Media(&'static str),
 }
 
-/// Makes the schema of a type.
+/// A function that generates the schema of a type.
 pub type Make = fn(&mut SchemaGenerator) -> Schema;
 
 /// A response that is not 200.
@@ -55,7 +55,7 @@ pub struct Other {
     pub answers: &'static [Content],
 }
 
-/// Makes the schemas of the document.
+/// Creates a schema generator with the settings of the OpenAPI document.
 fn generator(contract: Contract) -> SchemaGenerator {
     let mut settings = SchemaSettings::draft2020_12();
     settings.definitions_path = "/components/schemas".into();
@@ -63,27 +63,27 @@ fn generator(contract: Contract) -> SchemaGenerator {
     settings.into_generator()
 }
 
-/// JSON with the schema of this type.
+/// Describes a JSON body of type `T`.
 pub(crate) const fn json<T: JsonSchema>() -> Content {
     Content::Json(SchemaGenerator::subschema_for::<T>)
 }
 
-/// A response with this type.
+/// Describes a response whose body is one `T`.
 pub(crate) const fn one<T: JsonSchema>() -> &'static [Content] {
     const { &[json::<T>()] }
 }
 
-/// A response with a list of this type.
+/// Describes a response whose body is a list of `T`.
 pub(crate) const fn list<T: JsonSchema>() -> &'static [Content] {
     one::<Vec<T>>()
 }
 
-/// An error with a plain text.
+/// Describes an error response with a plain-text body.
 pub(crate) const fn words(status: u16, text: &'static str) -> Other {
     Other { status, text, answers: &[TEXT] }
 }
 
-/// An error with this type as its body.
+/// Describes an error response whose body is a `T`.
 pub(crate) const fn shape<T: JsonSchema>(status: u16, text: &'static str) -> Other {
     Other { status, text, answers: one::<T>() }
 }

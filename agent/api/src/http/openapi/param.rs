@@ -9,7 +9,7 @@ pub struct Param {
     description: &'static str,
     kind: Kind,
     required: bool,
-    /// Whether it may be repeated. Of any other parameter, the first value is used.
+    /// Whether the parameter may be repeated. If not, only its first value is used.
     repeatable: bool,
     /// The status for an invalid value; `None` if every value is accepted.
     invalid_status: Option<u16>,
@@ -17,10 +17,10 @@ pub struct Param {
     example: Option<&'static str>,
 }
 
-/// The type of a value.
+/// The type of a parameter's value.
 #[derive(Clone, Copy, Debug)]
 enum Kind {
-    /// Only its presence matters.
+    /// A parameter whose value is ignored: only its presence matters.
     Flag,
     Text,
     /// The name of a known datacenter, or empty.
@@ -28,11 +28,11 @@ enum Kind {
     /// An unsigned integer of 64 bits.
     Number,
     Integer,
-    /// As Go parses one: `1`, `t`, `true`, `0`, `f`, `false`, and their other spellings.
+    /// A boolean in Go's syntax: `1`, `t`, `true`, `0`, `f`, `false`, and their other spellings.
     Boolean,
     /// A flag that may also have a boolean value.
     Switch,
-    /// As Go parses one: `10s`, `1h30m`.
+    /// A duration in Go's syntax: `10s`, `1h30m`.
     Duration,
     /// One of these words.
     Word(&'static [&'static str]),
@@ -41,7 +41,7 @@ enum Kind {
     Filter,
     /// `key:value`, or only a key.
     Pair,
-    /// In the form that `lock/sequencer` returns.
+    /// A lock's sequencer, as `/v1/lock/sequencer` returns it.
     Sequencer,
     /// The address of a member, or its name.
     Address,
@@ -166,11 +166,11 @@ const SEQUENCER: Param = Param::new(
 )
 .invalid_status(400);
 
-/// The datacenter.
+/// The parameters that select the datacenter.
 pub(crate) const DATACENTER: &[Param] = &[DC, DC_ALIAS];
-/// The datacenter, and whether any server may answer.
+/// The parameters that select the datacenter, and let any server respond.
 pub(crate) const ALLOW_STALE: &[Param] = &[DC, DC_ALIAS, STALE];
-/// The consistency mode of a backup.
+/// The parameters for the datacenter and consistency mode of a snapshot.
 pub(crate) const BACKUP: &[Param] = &[DC, DC_ALIAS, STALE, CONSISTENT, MAX_STALE];
 pub(crate) const RESTORE: &[Param] = &[
     Param::new(
@@ -186,13 +186,13 @@ pub(crate) const RESTORE: &[Param] = &[
     Param::new("dry-run", Switch, "Only counts the changes."),
 ];
 pub(crate) const SUMMARY: &[Param] = &[Param::new("summary", Switch, "Responds as `/v1/snapshot/restore` does.")];
-/// The consistency mode of a read.
+/// The parameters for the datacenter and consistency mode of a read.
 pub(crate) const CONSISTENCY: &[Param] = &[DC, DC_ALIAS, STALE, CONSISTENT, MAX_STALE, CACHED];
-/// Blocking until something changes.
+/// The parameters of a blocking query.
 pub(crate) const BLOCKING: &[Param] = &[INDEX, WAIT];
-/// Consistency and blocking: for most reads.
+/// The parameters of most reads: datacenter, consistency mode and blocking.
 pub(crate) const READ: &[Param] = &[DC, DC_ALIAS, STALE, CONSISTENT, MAX_STALE, CACHED, INDEX, WAIT];
-/// Blocking by a hash instead of an index.
+/// The parameters of a query that blocks on a content hash instead of an index.
 pub(crate) const HASH: &[Param] = &[
     Param::new(
         "hash",
@@ -201,7 +201,7 @@ pub(crate) const HASH: &[Param] = &[
     ),
     WAIT,
 ];
-/// The kind of a service.
+/// The parameter that gives the kind of a service.
 pub(crate) const KIND: &[Param] = &[Param::new(
     "kind",
     Word(&["", "ingress-gateway", "api-gateway"]),
@@ -212,22 +212,22 @@ pub(crate) const KIND: &[Param] = &[Param::new(
 /// Filters the rows of a list.
 pub(crate) const FILTER: &[Param] =
     &[Param::new("filter", Filter, "Only results that match this expression.").invalid_status(400)];
-/// The node of a check.
+/// The parameter that names the node of a check.
 pub(crate) const CHECK_NODE: &[Param] =
     &[Param::new("node", Text, "The node that has the check; by default that of the called agent.")];
 pub(in crate::http) const INSTANCE_NODE: &[Param] =
     &[Param::new("node", Text, "The node that has the instance.").required()];
-/// Sorts the rows of a list.
+/// The parameter that sorts a list by round-trip time.
 pub(crate) const NEAR: &[Param] = &[Param::new(
     "near",
     Text,
     "Sorts by round-trip time from this node. `_agent` is this agent, `_ip` the node at the client's address.",
 )];
-/// Filters rows by their nodes.
+/// The parameter that filters rows by node metadata.
 pub(crate) const META: &[Param] =
     &[Param::new("node-meta", Pair, "Only nodes whose metadata have this `key:value`; if repeated, all of them.")
         .repeatable()];
-/// Filters instances.
+/// The parameter that filters instances by tag.
 pub(crate) const TAG: &[Param] =
     &[Param::new("tag", Text, "Only instances with this tag; if repeated, with all of them.").repeatable()];
 pub(crate) const CALLER: &[Param] = &[Param::new(
@@ -276,7 +276,7 @@ pub(crate) const CHANGES: &[Param] = &[
 pub(crate) const SEGMENT: &[Param] =
     &[Param::new("segment", Text, "Segments are not supported: naming one returns no results.")];
 
-/// For reads of keys.
+/// The parameters of a KV read.
 pub(crate) const KEYS: &[Param] = &[
     RECURSE,
     Param::new("keys", Flag, "Returns only the names of the keys with this prefix."),
@@ -301,10 +301,10 @@ pub(crate) const KEY_PUT: &[Param] = &[
 ];
 pub(crate) const KEY_DELETE: &[Param] =
     &[DC, DC_ALIAS, Param { kind: Switch, ..RECURSE }.invalid_status(400), CAS, SEQUENCER];
-/// Makes a write depend on a lock.
+/// The parameter that makes a write conditional on a lock being held.
 pub(crate) const FENCE: &[Param] = &[SEQUENCER];
 
-/// For the execution of a prepared query.
+/// The parameters of the execution of a prepared query.
 pub(crate) const EXECUTE: &[Param] = &[
     Param::new("limit", Integer, "Maximum number of instances; no limit unless above 0.").invalid_status(500),
     Param::new("connect", Boolean, "Only instances that a mesh can reach.").invalid_status(400),
@@ -355,7 +355,7 @@ pub(crate) const TRANSFER_LEADER: &[Param] = &[
     DC_ALIAS,
     Param::new("id", Id, "The new leader; by default the most up-to-date healthy voter.").invalid_status(400),
 ];
-/// Check-and-set for autopilot's settings.
+/// The parameters of a write of autopilot's settings.
 pub(crate) const SETTINGS: &[Param] =
     &[DC, DC_ALIAS, Param::new("cas", Number, "Only if the settings' `ModifyIndex` is this one.").invalid_status(400)];
 pub(crate) const KEYRING: &[Param] = &[
@@ -409,7 +409,7 @@ pub(crate) const FORCE_LEAVE: &[Param] = &[
     Param::new("prune", Switch, "Removes the member from the member list immediately.").invalid_status(400),
     Param::new("wan", Flag, "The node is a WAN member, written as `name.datacenter`."),
 ];
-/// For a reload.
+/// The parameter that makes a reload report what has changed.
 pub(crate) const REPORT: &[Param] =
     &[Param::new("report", Flag, "Respond with what has changed; an addition to Consul's API.")];
 const OWN_NODE: Param =
@@ -452,7 +452,7 @@ pub(crate) const EXPANDED: &[Param] =
     &[Param::new("expanded", Flag, "Includes the token's effective policies and roles.")];
 pub(crate) const MACHINES: &[Param] =
     &[Param::new("machines", Switch, "Also deletes the tokens and nodes of its machines.")];
-/// The access whose decision is to be explained.
+/// The parameters of `/v1/acl/why`, which name the access to explain.
 pub(crate) const WHY: &[Param] = &[
     Param::new("resource", Text, "The resource type as written in rules, such as `key`.")
         .required()
@@ -464,7 +464,7 @@ pub(crate) const WHY: &[Param] = &[
 pub(crate) const FORMAT: &[Param] = &[Param::new("format", Text, "`text` for plain text.")];
 pub(crate) const PRETTY: Param = Param::new("pretty", Flag, "Indented by four spaces, with a newline at the end.");
 
-/// The ids in paths, by the names that patterns use.
+/// The path parameters, named as in the routes' patterns.
 const IDS: &[Param] = &[
     Param::new("key", Text, "A key. Slashes are part of it, and need no encoding."),
     Param::new("service", Text, "The name of a service."),
@@ -480,7 +480,7 @@ const IDS: &[Param] = &[
     Param::new("address", Address, "The address of a member, or its name; with a port unless that is the default one."),
 ];
 
-/// The id with this name; a unit test checks that every pattern's id is defined.
+/// The path parameter with this name. A unit test checks that every pattern's parameter is defined.
 pub(super) fn id(name: &str) -> Option<&'static Param> {
     IDS.iter().find(|param| param.name == name)
 }

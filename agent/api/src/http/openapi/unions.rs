@@ -1,4 +1,4 @@
-//! The schemas of responses that have one of several forms, and therefore no type.
+//! The schemas of responses that have one of several forms, and therefore no single Rust type.
 
 use super::mesh::Document;
 use crate::http::wire::WireKv;

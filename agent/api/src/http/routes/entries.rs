@@ -10,17 +10,17 @@ pub(super) const fn get(pattern: &'static str, permission: Permission, served_by
     Entry { method: Method::Get, pattern, permission, body: Body::None, served_by, handler }
 }
 
-/// A PUT that the called agent serves itself.
+/// A PUT route that the called agent serves itself.
 pub(super) const fn agent_put(pattern: &'static str, permission: Permission, body: Body, handler: Handler) -> Entry {
     Entry { method: Method::Put, pattern, permission, body, served_by: Agent, handler }
 }
 
-/// A DELETE that the called agent serves itself.
+/// A DELETE route that the called agent serves itself.
 pub(super) const fn agent_delete(pattern: &'static str, permission: Permission, handler: Handler) -> Entry {
     Entry { method: Method::Delete, pattern, permission, body: Body::None, served_by: Agent, handler }
 }
 
-/// A request other than GET that is forwarded to the servers.
+/// A route other than GET whose requests are forwarded to the servers.
 pub(super) const fn catalog_write(
     method: Method,
     pattern: &'static str,
@@ -31,7 +31,7 @@ pub(super) const fn catalog_write(
     Entry { method, pattern, permission, body, served_by: Catalog, handler }
 }
 
-/// A change of the gossip keys, which any agent distributes to all members.
+/// A route that changes the gossip keys. The called agent distributes the change to all members.
 pub(super) const fn keyring_write(method: Method) -> Entry {
     let pattern = "/v1/operator/keyring";
     let permission = Permission::Write(Resource::Keyring);

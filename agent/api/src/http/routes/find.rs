@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 use unicode_properties::{GeneralCategoryGroup, UnicodeGeneralCategory as _};
 
-/// Parameters, and headers that were turned into parameters, that may only name the default.
+/// Consul Enterprise's parameters and headers, which may only be `default`: (name, text in errors, feature).
 const ENTERPRISE_SCOPES: [(&str, &str, &str); 4] = [
     ("ns", "query parameter: \"ns\"", "Namespaces"),
     ("partition", "query parameter: \"partition\"", "Partitions"),
@@ -23,7 +23,7 @@ const ENTERPRISE_SCOPES: [(&str, &str, &str); 4] = [
 /// The result of looking up a request.
 #[derive(Debug)]
 pub enum Found<'c> {
-    /// A handler, with the decoded id in the path.
+    /// The matching route, with the decoded id from the path.
     Route(&'static Route, Cow<'c, str>),
     /// A response that needs no handler.
     Answer(Reply),
@@ -41,8 +41,8 @@ pub fn find<'c>(facts: &Facts, call: &'c Call) -> Found<'c> {
     if let Cow::Owned(clean) = clean(path) {
         let params = call.params.without_headers();
         let query = if params == Params::default() { String::new() } else { format!("?{}", params.encode()) };
-        // Go's client follows 301 with GET, and would take that for the success of its write.
-        // But a recursive deletion of `apps//`, from an empty name, must not become one of `apps/`.
+        // A write gets 307, since Go's client follows a 301 with a GET, and would take its success for the write's. A
+        // recursive deletion gets 301, so that one of `apps//` (from an empty name) never deletes `apps/`.
         let is_write = matches!(call.method, Method::Put | Method::Post | Method::Delete);
         let status = if is_write && !params.has("recurse") { 307 } else { 301 };
         return Found::Answer(Reply::empty(status).with("location", clean + &query));
@@ -93,7 +93,7 @@ pub fn plan(context: &Context<'_>, call: &Call) -> Plan {
     }
 }
 
-/// Whether a path begins with one of these prefixes, however either is spelled.
+/// Whether a path begins with one of these prefixes, with or without percent-encoding in either.
 fn is_blocked(prefixes: &[String], path: &str) -> bool {
     if prefixes.is_empty() {
         return false;
@@ -108,8 +108,8 @@ fn is_blocked(prefixes: &[String], path: &str) -> bool {
     })
 }
 
-/// Whether the client may change anything. A request from another agent was already checked there; a unix socket is
-/// protected by the permissions of its file.
+/// Whether `allow_write_http_from` permits the request. Forwarded requests were checked by the first agent, and a unix
+/// socket is protected by its file permissions.
 fn may_write(facts: &Facts, call: &Call) -> bool {
     let allowed = &facts.config.http_config.write_from;
     let is_read = matches!(call.method, Method::Get | Method::Head | Method::Options);
@@ -140,7 +140,7 @@ pub fn has_property(path: &str, property: Property) -> bool {
     candidates(path).iter().any(|route| route.has(property) && route.pattern.id_in(path).is_some())
 }
 
-/// The routes that have this path's second segment, such as `kv`. No pattern has its id there.
+/// The routes that share this path's second segment, such as `kv`. That segment is a literal in every pattern.
 fn candidates(path: &str) -> &'static [&'static Route] {
     static BY_SEGMENT: LazyLock<BTreeMap<&str, Vec<&Route>>> = LazyLock::new(|| {
         let mut routes = BTreeMap::<_, Vec<_>>::new();
@@ -171,8 +171,8 @@ fn no_route(path: &str) -> Reply {
     answer::not_found(path)
 }
 
-/// The path without redundant parts: repeated slashes, and segments `.` and `..` with those that they cancel. Go's
-/// servers redirect clients there. Such parts of a key are percent-encoded: `/v1/kv/a%2F%2Fb`, `/v1/kv/%2E`.
+/// Removes repeated slashes from a path and resolves `.` and `..`, as Go's servers do for their redirects. A key that
+/// contains such parts must percent-encode them: `/v1/kv/a%2F%2Fb`, `/v1/kv/%2E`.
 fn clean(path: &str) -> Cow<'_, str> {
     let is_plain = |segment: &str| !matches!(segment, "" | "." | "..");
     let Some((segments, last)) = path.strip_prefix('/').map(|rest| rest.rsplit_once('/').unwrap_or(("", rest))) else {
@@ -211,7 +211,7 @@ fn decode(path: &str) -> Option<Cow<'_, str>> {
     percent_encoding::percent_decode_str(path).decode_utf8().ok()
 }
 
-/// Go's `unicode.IsPrint`: letters, marks, numbers, punctuation, symbols, and the ASCII space.
+/// Whether all characters pass Go's `unicode.IsPrint`: letters, marks, numbers, punctuation, symbols and ASCII space.
 fn printable(path: &str) -> bool {
     path.chars().all(|c| match c {
         ' '..='~' => true,

@@ -4,11 +4,11 @@ use crate::http::agent::health::Fare;
 use crate::http::openapi::{Content, Other, TEXT, json, list, one, shape, words};
 use crate::http::wire::WireTxn;
 
-/// The response to most writes.
+/// The JSON boolean with which most writes respond.
 pub(super) const TRUE: &[Content] = one::<bool>();
 pub(super) const EMPTY_LIST: &[Content] = list::<()>();
 pub(super) const NOT_FOUND: Other = words(404, "Not found.");
-/// For commands that are invalid, or conflict with the state. Consul answers with 500, and clients expect it.
+/// The response to a command that is invalid or conflicts with the state: 500, which Consul's clients expect.
 pub(super) const INVALID_REQUEST: Other =
     words(500, "The request is invalid, or conflicts with the catalog; the text says why.");
 pub(super) const BAD_PARAMETER: Other = words(500, "A parameter is missing or unknown; the text names it.");
