@@ -156,7 +156,7 @@ bodies! {
         auth_method: String,
         /// A JWT.
         bearer_token: String,
-        /// Pairs that become part of the token's description.
+        /// Key-value pairs that become part of the token's description.
         meta: Pairs,
     }
 
@@ -169,7 +169,7 @@ bodies! {
         access: String,
     }
 
-    /// A token of the agent itself; empty for none.
+    /// A token for the agent's own use; empty for none.
     #[schemars(example = json!({"Token": "5cb5c2e7-3f0a-4d6e-9c1b-7a2d4f60e8b1"}))]
     struct AgentTokenGiven {
         token: String,

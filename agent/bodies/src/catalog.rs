@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use uuid::Uuid;
 
 bodies! {
-    /// A node, with a service and checks.
+    /// A catalog registration: a node, optionally with a service and checks.
     #[schemars(example = json!({"Node": "n1", "Address": "192.0.2.1", "Service": {"Service": "db", "Port": 5432},
                                 "Check": {"Name": "up", "Status": "passing"}}))]
     struct Registration requires "Node" {
@@ -80,7 +80,7 @@ bodies! {
         meta: Pairs,
         enable_tag_override: bool,
         locality: Option<LocalityGiven>,
-        /// Several ports with names. One of them is the default, which `Port` shows.
+        /// The service's named ports. One of them is the default, which `Port` shows.
         ports: Vec<PortGiven>,
         /// No effect.
         content_hash: Ignored<String>,
@@ -118,7 +118,7 @@ bodies! {
         peer_name: Ignored<String>,
     }
 
-    // The fields of a `Probe` that Consul's catalog has too. A doc comment would become part of that type's description.
+    // The fields of a `Probe` that Consul's catalog has too. A doc comment would appear in the schema of `Probe`.
     #[schemars(!deny_unknown_fields)]
     struct ProbeTarget {
         #[schemars(with = "BTreeMap<String, Vec<String>>")]
@@ -148,7 +148,7 @@ bodies! {
         deregister_critical_service_after: Span,
     }
 
-    // The other fields of a `Probe`. The catalog stores their JSON, so its form must not change.
+    // The fields of a `Probe` that Consul's catalog lacks. lictor stores them as JSON, whose form must not change.
     #[schemars(!deny_unknown_fields)]
     struct ProbeExtra {
         disable_redirects: bool,
@@ -165,7 +165,7 @@ bodies! {
         shell: String,
         alias_node: String,
         alias_service: String,
-        /// A check of the type `session` passes while its node has a session of this name.
+        /// The name of a session. A check of the type `session` passes while its node has that session.
         session_name: String,
         /// The TTL in nanoseconds.
         #[serde(rename = "TTL", deserialize_with = "nanoseconds")]

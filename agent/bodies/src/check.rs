@@ -61,7 +61,7 @@ bodies! {
         /// Whether the HTTP/2 ping uses TLS; true by default.
         #[serde(rename = "H2PingUseTLS")]
         h2ping_use_tls: Option<bool>,
-        /// A regular expression for the HTTP body or the TCP greeting.
+        /// A regular expression that the HTTP body or the TCP server's greeting must match.
         expect: String,
         #[schemars(with = "u64")]
         output_max_size: Value,
@@ -76,7 +76,7 @@ bodies! {
         /// How long the check's service may be critical before it is deregistered; at least a minute.
         deregister_critical_service_after: Span,
         notes: String,
-        /// The service that is checked; without one, the node.
+        /// The ID of the service that is checked; empty for a check of the node.
         #[serde(rename = "ServiceID")]
         service_id: String,
         token: String,

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 schemas! {
     Provider = {"type": "string", "enum": ["consul", "vault"]};
-    // `lictor_config` reads these settings, since agents' files have them too.
+    // The schema of the CA's `Config`. `lictor_config` parses these settings, since configuration files have them too.
     CertificateSpans(generator) = {
         "description": "With the provider `vault`, also its settings, such as `Address` and `Namespace`.",
         "type": "object",
@@ -25,7 +25,7 @@ schemas! {
 }
 
 bodies! {
-    /// The settings of certificates. Absent ones get their defaults.
+    /// The configuration of the service mesh's CA. Absent settings get their defaults.
     #[schemars(example = json!({"Provider": "consul", "Config": {"LeafCertTTL": "72h"}}))]
     struct CertificateSettings requires "Provider" {
         #[schemars(with = "Provider")]
@@ -33,7 +33,7 @@ bodies! {
         create_index: u64,
         modify_index: u64,
         peer_name: String,
-        /// A new root is not signed by the old one, so proxies refuse each other until all have it.
+        /// Whether to rotate the root without cross-signing. Proxies refuse each other until all have the new root.
         force_without_cross_signing: bool,
         /// No effect.
         state: Pairs,
@@ -41,7 +41,7 @@ bodies! {
         config: Value,
     }
 
-    /// A connection between two services.
+    /// A connection between two services that is to be authorized.
     #[schemars(example = json!({"Target": "web", "ClientCertURI": "spiffe://x.consul/ns/default/dc/dc1/svc/api"}))]
     struct Connection requires "Target", "ClientCertURI" {
         #[schemars(length(min = 1))]
@@ -57,7 +57,7 @@ bodies! {
     struct SigningRequest requires "Service", "PublicKey" {
         #[schemars(length(min = 1, max = 255))]
         service: String,
-        /// An uncompressed point on P-256.
+        /// The public key: an uncompressed point on P-256, in base64.
         #[schemars(with = "Octets")]
         public_key: String,
     }

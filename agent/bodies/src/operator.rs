@@ -30,7 +30,7 @@ bodies! {
     }
 }
 
-/// The settings without their indexes, which the store assigns.
+/// Converts the settings, leaving the Raft indexes for the store to assign.
 impl From<AutopilotSettings> for Autopilot {
     fn from(given: AutopilotSettings) -> Self {
         let default = Self::default();

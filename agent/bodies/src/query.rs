@@ -15,7 +15,7 @@ bodies! {
     /// A new prepared query.
     #[schemars(example = json!({"Name": "my-web", "Service": {"Service": "web", "OnlyPassing": true}, "DNS": {"TTL": "10s"}}))]
     struct QueryDefinition requires "Service" {
-        /// The leader generates the ID. It must be empty when a query is created, and is ignored when one is replaced.
+        /// The query's ID, which the leader generates. It must be empty on creation, and is ignored in an update.
         #[serde(rename = "ID")]
         #[schemars(with = "NoId")]
         id: String,
@@ -49,7 +49,7 @@ bodies! {
         #[serde(rename = "IgnoreCheckIDs")]
         ignore_check_ids: Vec<String>,
         near: String,
-        /// Instances must have all of these tags, and none of those that begin with `!`.
+        /// The tags that instances must have. A leading `!` marks a tag that they must not have.
         tags: Vec<String>,
         node_meta: Pairs,
         service_meta: Pairs,

@@ -3,8 +3,8 @@
 use schemars::Schema;
 use serde_json::{Value, json};
 
-/// Defines bodies whose fields are public, in PascalCase, and not sent if they have their zero value. The server refuses
-/// unknown fields, unless a type has `#[schemars(!deny_unknown_fields)]`. `requires` lists the fields that the schema requires.
+/// Defines request bodies with public PascalCase fields that are not sent if zero. `requires` lists the fields that the
+/// schema requires. The server refuses unknown fields, unless a type has `#[schemars(!deny_unknown_fields)]`.
 macro_rules! bodies {
     ($(
         $(#[$attribute:meta])*
@@ -28,7 +28,7 @@ macro_rules! bodies {
     )*};
 }
 
-/// Defines types without values that only give a name to a schema, for `#[schemars(with = "...")]` and for routes.
+/// Defines marker types that only name a JSON schema, for `#[schemars(with = "...")]` and for routes.
 #[macro_export]
 macro_rules! schemas {
     ($($(#[$attribute:meta])* $visibility:vis $name:ident $(($generator:ident))? = $schema:tt;)*) => {$(

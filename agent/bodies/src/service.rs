@@ -26,7 +26,7 @@ bodies! {
         #[schemars(with = "Kind")]
         kind: String,
         locality: Option<LocalityGiven>,
-        /// Several ports with names. One of them is the default, which `Port` shows.
+        /// The service's named ports. One of them is the default, which `Port` shows.
         ports: Vec<PortGiven>,
         tags: Vec<String>,
         /// The instance's address; by default that of the node. `0.0.0.0` and `::` are refused.
@@ -35,7 +35,7 @@ bodies! {
         /// A unix socket, instead of an address and a port.
         socket_path: String,
         tagged_addresses: BTreeMap<String, AddressGiven>,
-        /// At most 64 pairs; keys of at most 128 characters, values of at most 512.
+        /// The instance's metadata: at most 64 pairs, with keys of at most 128 characters and values of at most 512.
         meta: Pairs,
         weights: Option<WeightsGiven>,
         enable_tag_override: bool,

@@ -22,7 +22,7 @@ bodies! {
         node: String,
         /// The checks of the node that the session depends on; by default `serfHealth`.
         node_checks: Option<Vec<String>>,
-        /// The older field: further checks of the node or of services. An empty list stands for empty `NodeChecks`.
+        /// The legacy list of further node or service checks. An empty list also removes the default of `NodeChecks`.
         checks: Option<Vec<String>>,
         service_checks: Vec<ServiceCheckGiven>,
         name: String,
@@ -30,7 +30,7 @@ bodies! {
         lock_delay: Span,
         #[schemars(with = "Behavior")]
         behavior: String,
-        /// From 10 s to 24 h, or empty.
+        /// The session's TTL, from `10s` to `24h`; empty for none.
         #[serde(rename = "TTL")]
         #[schemars(with = "SpanText")]
         ttl: String,

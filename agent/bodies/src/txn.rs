@@ -16,7 +16,7 @@ schemas! {
 }
 
 bodies! {
-    /// One operation of a transaction. If several fields are present, the first one counts.
+    /// One operation of a transaction. Only the first of `KV`, `Node`, `Service` and `Check` that is present applies.
     #[schemars(example = json!({"KV": {"Verb": "set", "Key": "a", "Value": "bGljdG9y"}}))]
     struct Operation {
         #[serde(rename = "KV")]

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::time::Duration;
 
-/// Metadata or tagged addresses.
+/// A map of strings, such as metadata or tagged addresses.
 pub(crate) type Pairs = BTreeMap<String, String>;
 
 /// A duration that may be absent: `"10s"`, `"1h30m"`, or a number of nanoseconds.
