@@ -15,7 +15,7 @@ impl Error for BadField {
     }
 }
 
-/// A field that is read as by [`Object::duration`].
+/// A duration field in Go's formats, a string such as `"10s"` or nanoseconds, as [`Object::duration`] reads it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename = "GoDuration")]
 pub struct GoDuration {
@@ -26,8 +26,8 @@ pub struct GoDuration {
 
 impl<'a> Object<'a> {
     /// Decodes an object into a struct. Fields are read in the order of their declaration, an absent one has its zero
-    /// value, and unknown keys are ignored. Each part of a tuple is read from the same object. serde's `default`, `alias`
-    /// and `flatten` are not supported.
+    /// value, and unknown keys are ignored. Each part of a tuple is read from the same object. serde's `default`,
+    /// `alias` and `flatten` are not supported.
     ///
     /// # Errors
     /// The error of the first invalid field.
@@ -56,7 +56,7 @@ pub fn decode_field<'a, T: Deserialize<'a>>(name: &'a str, value: &'a Value) -> 
 struct Decoder<'a> {
     name: Cow<'a, str>,
     value: Option<&'a Value>,
-    /// The outermost object, which takes the place of `value`.
+    /// The top-level object, which is decoded instead of `value`; `None` for a nested value.
     root: Option<Object<'a>>,
     /// Whether the value is an item of a list. Its errors then name the list.
     in_list: bool,
@@ -146,7 +146,7 @@ impl<'a> Deserializer<'a> for Decoder<'a> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, BadField> {
-        // Parsed here, because only the decoder knows the field's name for an error.
+        // A duration is parsed here, because only the decoder knows the field's name for an error.
         if name == "GoDuration" {
             let parts = json!([self.field().duration()?, self.value.is_some_and(Value::is_number)]);
             return parts.deserialize_any(visitor).map_err(Error::custom);
