@@ -25,22 +25,22 @@ impl DefinitionKind {
         }
     }
 
-    /// A definition as files have it, in the form of a request's body. `origin` names it in errors.
+    /// Converts a definition from the format of files to that of a request body. `origin` names it in errors.
     ///
     /// # Errors
-    /// Its first unknown or repeated key.
+    /// The definition's first unknown or repeated key.
     pub fn request_body(self, origin: &str, fields: &Map<String, Value>) -> Result<Map<String, Value>, ConfigError> {
         let error = key_errors(self, origin, self.word(), fields).into_iter().next();
         error.map_or_else(|| Ok(to_request_body(self, fields)), Err)
     }
 
-    /// The kind of the definitions under `service` and `services`, `check` and `checks`.
+    /// The kind of the definitions under the key `path`: `service`, `services`, `check` or `checks`.
     pub(crate) fn under(path: &str) -> Self {
         if path.starts_with("service") { Self::Service } else { Self::Check }
     }
 }
 
-/// The keys allowed in a block: plain ones, separated by blanks, and those that hold one block or a list of them.
+/// The keys allowed in a block: `keys` lists the plain ones, separated by spaces, and `inner` those of nested blocks.
 struct Block {
     keys: &'static str,
     inner: &'static [(&'static str, Inner)],
@@ -48,7 +48,7 @@ struct Block {
 
 enum Inner {
     Keys(&'static Block),
-    /// Blocks under names chosen by the operator.
+    /// A map from names that the operator chooses to blocks, as in `tagged_addresses`.
     Named(&'static Block),
 }
 
@@ -128,8 +128,8 @@ pub(crate) fn key_errors(
     found
 }
 
-/// The definition in the form of a request's body. In files numbers are seconds, in bodies nanoseconds. The checks of a
-/// service are put in Consul's order, by which they are numbered: `checks` before `check`.
+/// Converts a file's definition to a request body. Numeric durations are seconds in files, but nanoseconds in bodies. A
+/// service's checks are put in the order in which Consul numbers them: `checks` before `check`.
 pub(crate) fn to_request_body(what: DefinitionKind, definition: &Map<String, Value>) -> Map<String, Value> {
     let mut body = definition.clone();
     block(what).seconds_to_durations(&mut body);
@@ -168,7 +168,7 @@ impl Block {
                 found.push(ConfigError::twice(file, &written, other, key));
             }
             match self.inner.iter().find(|(name, _)| same(name, key)) {
-                // A value that is no block has the wrong type, which is reported where it is read.
+                // A value that is not a block is skipped here; the decoder reports its wrong type.
                 Some((_, Keys(block))) => blocks(value).for_each(|body| block.key_errors(file, &written, body, found)),
                 Some((_, Named(block))) => {
                     for (name, value) in blocks(value).flatten() {
@@ -205,7 +205,7 @@ impl Block {
     }
 }
 
-/// The block, or all blocks of a list.
+/// The blocks in a value, which is either one block or a list of blocks.
 fn blocks(value: &Value) -> impl Iterator<Item = &Map<String, Value>> {
     let single = value.as_object().into_iter();
     single.chain(value.as_array().into_iter().flatten().filter_map(Value::as_object))
@@ -219,7 +219,7 @@ pub enum Spec {
 }
 
 impl Spec {
-    /// Reads a definition, whose keys are all known; `number` counts the definitions of its kind in the file, from 1.
+    /// Parses a definition with valid keys. `number` is its position among those of its kind in the file, from 1.
     ///
     /// # Errors
     /// [`ConfigError::Definition`], which names the definition and the key as the file spells it.
@@ -240,7 +240,7 @@ impl Spec {
         })
     }
 
-    /// The id. A later definition replaces an earlier one with the same id.
+    /// The id of the service or check. A later definition replaces an earlier one with the same id.
     pub(crate) fn id(&self) -> &str {
         match self {
             Self::Service(specs) => specs.first().map_or("", |spec| &spec.service.id),
@@ -282,7 +282,7 @@ fn check_single_endpoint(spec: ServiceSpec) -> Result<ServiceSpec, SpecError> {
     Err(SpecError::Service(InvalidService::TwoPlaces { name, path }))
 }
 
-/// `service "web"`, or `service 2` if it has neither id nor name.
+/// Names a definition in errors: `service "web"`, or `service 2` if it has neither id nor name.
 fn named(word: &str, definition: &Value, number: usize) -> String {
     let text = |key| Object::of(definition).ok()?.get(key)?.as_str().filter(|text| !text.is_empty());
     match text("ID").or_else(|| text("CheckID")).or_else(|| text("Name")) {
@@ -291,7 +291,7 @@ fn named(word: &str, definition: &Value, number: usize) -> String {
     }
 }
 
-/// The first invalid check inside a service's definition, and its error, if that is why the service was refused.
+/// The error text for the check within a service's definition that caused `refused`; `None` if no check did.
 fn of_inner_check(service: &Value, refused: &SpecError) -> Option<String> {
     let object = Object::of(service).ok()?;
     let checks = object.get("Check").into_iter().chain(object.list("Checks").unwrap_or_default());
@@ -318,7 +318,7 @@ fn problem(definition: &Value, error: &SpecError) -> String {
     }
 }
 
-/// A field as spelled in the definition, with the blocks that contain it.
+/// The dotted path of `field` in the definition, in the spelling that the file uses.
 fn spelled(value: &Value, field: &str) -> Option<String> {
     let body = value.as_object()?;
     let (whole, part) = field.split_once('.').map_or((field, None), |(whole, part)| (whole, Some(part)));
