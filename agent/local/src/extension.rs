@@ -1,11 +1,11 @@
-//! The locality and the named ports of a service, read alike from registrations with an agent, with the catalog and in
-//! files.
+//! Converts and validates a service's locality and named ports, for registrations with an agent, with the catalog and
+//! in files.
 
 use lictor_bodies::service::{LocalityGiven, PortGiven};
 use lictor_catalog::model::{Extension, ServicePort};
 use std::collections::BTreeSet;
 
-/// What is wrong with `Ports`. The texts are those of Consul's client, but for the last one.
+/// Why a service's `Ports` are invalid. All messages except the last match those of Consul's client.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidPorts {
     #[error("Ports.Name cannot be empty")]
@@ -27,7 +27,7 @@ pub fn from_given(locality: Option<LocalityGiven>, ports: Vec<PortGiven>) -> Ext
     Extension { locality: locality.map(Into::into), ports: ports.into_iter().map(Into::into).collect() }
 }
 
-/// Validates named ports. Returns the port of the service: `port`, or the default one of several.
+/// Validates named ports, and returns the service's port: the default among `ports`, or `port` if there are none.
 pub fn port(port: u16, ports: &[ServicePort]) -> Result<u16, InvalidPorts> {
     if ports.is_empty() {
         return Ok(port);

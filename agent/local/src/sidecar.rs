@@ -20,7 +20,7 @@ const SUFFIX: &str = "-sidecar-proxy";
 const LISTENER_CHECK_NAME: &str = "Connect Sidecar Listening";
 
 impl ServiceSpec {
-    /// The sidecar in the definition that this service was read from. Its port is 0 if one is to be assigned.
+    /// Parses the sidecar in this service's `definition`, if any. The sidecar's port is 0 if one is to be assigned.
     pub fn sidecar(&self, definition: &Value) -> Result<Option<Self>, SpecError> {
         let Some(connect) = Object::of(definition)?.object("Connect")? else { return Ok(None) };
         let Some(block) = connect.get("SidecarService") else { return Ok(None) };
@@ -73,7 +73,7 @@ impl ServiceSpec {
         proxy.problems(ServiceKind::ConnectProxy).into_iter().next().map_or(Ok(proxy), |problem| Err(invalid(problem)))
     }
 
-    /// Whether it is a sidecar that has no port yet. No other proxy is valid without one.
+    /// Whether this service is a sidecar that has no port yet. No other proxy is valid without a port.
     pub(super) fn needs_port(&self) -> bool {
         let Service { kind, port, socket_path, .. } = &self.service;
         *kind == ServiceKind::ConnectProxy && *port == 0 && socket_path.is_empty()
@@ -95,7 +95,7 @@ impl ServiceSpec {
     }
 }
 
-/// The checks of a sidecar that defines none.
+/// The default checks of a sidecar that defines none: a TCP check of its listener, and an alias of its service.
 pub(super) fn default_checks(sidecar: &Service, token: &str) -> Result<Vec<CheckSpec>, SpecError> {
     let parent = sidecar.id.strip_suffix(SUFFIX).unwrap_or(&sidecar.id);
     let listener = CheckDefinition {
@@ -121,7 +121,7 @@ fn listening_address(sidecar: &Service) -> String {
     host_and_port(or(&sidecar.address, or(&local, "127.0.0.1")), sidecar.port)
 }
 
-/// Whether the record with this name may be that of a sidecar.
+/// Whether the persisted record with this name may hold a sidecar's registration.
 pub(super) fn is_record(name: &str) -> bool {
     name.contains(SUFFIX) && name.contains(&RecordKey::new(RecordKind::Service, "").name())
 }
@@ -174,7 +174,7 @@ impl Local {
         }
     }
 
-    /// The sidecar that goes with this service, once all pending writes are on disk.
+    /// The key of the sidecar that was registered with this service, including one that is not yet persisted.
     pub(super) fn sidecar_of(&self, service: &Key) -> Option<Key> {
         let key = sidecar_key(service);
         let is_staged = |change: &super::Change| matches!(change, super::Change::RegisterSidecar { spec, .. } if spec.service.id.folded() == key);

@@ -1,4 +1,4 @@
-//! What a check does: exactly one kind, found from the fields that are set.
+//! The kinds of health checks. The fields that a definition sets determine its one kind.
 
 use super::address::Address;
 use super::database::Database;
@@ -23,7 +23,7 @@ pub(super) const UNIX: &str = "unix://";
 /// How a peer's certificate is verified.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TlsOptions {
-    /// Requested and verified instead of the target's host name; empty means the host name.
+    /// The name to send in SNI and to verify; empty for the target's host name.
     pub server_name: String,
     pub skip_verify: bool,
 }
@@ -57,17 +57,17 @@ pub enum Kind {
         node: String,
         service: String,
     },
-    /// An HTTP or TCP check with `expect`.
+    /// An HTTP or TCP check whose response must match the regular expression `pattern` (the field `Expect`).
     Expect {
         check: Box<Self>,
         pattern: String,
     },
-    /// An ICMP echo to this host. Only monitors have this kind.
+    /// An ICMP echo to this host. Only monitors, which check external nodes, run this kind.
     Ping(String),
 }
 
 impl Kind {
-    /// The kind that the fields name; `None` when they name none, in which case only a TTL makes a valid check.
+    /// The kind that a definition's fields select; `None` if they select none, so that the check needs a TTL.
     pub(super) fn of(given: CheckDefinition) -> Result<Option<Self>, BadField> {
         let tls = TlsOptions { server_name: given.tls_server_name, skip_verify: given.tls_skip_verify };
         let args = given.args.filter(|args| !args.is_empty()).or(given.script_args).unwrap_or_default();
@@ -98,8 +98,8 @@ impl Kind {
         Ok(Some(kind))
     }
 
-    /// Adds `expect`, unless it is empty. A mistake that an earlier release accepted is not refused: the check fails
-    /// with it instead.
+    /// Wraps the kind in `Expect`, unless `pattern` is empty, and validates it. An invalid definition that an earlier
+    /// release accepted is still accepted, and fails when the check runs.
     pub(super) fn with_expect(self, pattern: String) -> Result<Self, InvalidProtocol> {
         let is_mysql = matches!(&self, Self::Tcp(check) if is_mysql_url(&check.address));
         if !pattern.is_empty() && Pattern::validate_length(&pattern).is_ok() {
@@ -113,7 +113,7 @@ impl Kind {
         }
     }
 
-    /// Finds a mistake in the URL of a TCP check or in the use of `expect`, with which the check cannot run.
+    /// Checks for errors in a TCP check's URL, or in the use of `expect`, that prevent the check from running.
     pub(super) fn validate_protocol(&self) -> Result<(), InvalidProtocol> {
         match self {
             Self::Tcp(check) => match Database::parse(&check.address)? {
@@ -153,7 +153,7 @@ impl Kind {
         }
     }
 
-    /// The host and the port that it connects to.
+    /// The host and the port that the check connects to, if any.
     pub(crate) fn endpoint(&self) -> Option<(String, u16)> {
         let address = match self {
             Self::Expect { check, .. } => return check.endpoint(),
@@ -174,7 +174,7 @@ impl Kind {
         Some((host.to_owned(), port.parse().ok()?))
     }
 
-    /// A mistake in the address or the URL for which this check can never pass.
+    /// Describes an error in the address or the URL that keeps this check from ever passing, if there is one.
     pub(super) fn definition_problem(&self) -> Option<String> {
         if let Err(invalid) = self.validate_protocol() {
             return Some(invalid.to_string());
@@ -206,7 +206,7 @@ impl Kind {
         matches!(self, Self::Script(_) | Self::Docker { .. })
     }
 
-    /// How long one run may take if the definition does not say.
+    /// The timeout of one run if the definition sets none.
     pub(crate) const fn default_timeout(&self) -> Duration {
         match self {
             Self::Script(_) | Self::Docker { .. } | Self::OsService(_) => Duration::from_secs(30),
@@ -225,7 +225,7 @@ impl Kind {
             Self::Udp(check) => Some(check.probe(timeout)),
             Self::Script(check) => Some(check.probe(timeout, output_max)),
             Self::Grpc { target, use_tls, tls } => {
-                // Hide credentials before splitting at the slash that begins the service: a password may contain one too.
+                // Hide credentials before splitting off the service at a slash, which a password may contain too.
                 let target = if target.contains('@') { &Address::parse(target).to_string() } else { target };
                 let (address, service) = grpc_target(target);
                 let address = Address::parse(address).to_string();
@@ -255,7 +255,7 @@ impl Kind {
         }
         match self {
             Self::Expect { check, .. } => check.judge(outcome, timeout),
-            // The words are consul-esm's.
+            // The output texts match those of consul-esm.
             Self::Ping(_) => Some(match outcome {
                 Outcome::Connected => Verdict::of(Status::Passing, "Node alive or reachable".to_owned()),
                 _ => Verdict::of(Status::Critical, "Node not live or unreachable".to_owned()),
@@ -288,17 +288,17 @@ impl Kind {
     }
 }
 
-/// The address and the service of a gRPC check. The path of a unix socket leaves no place for a service.
+/// Splits a gRPC check's target into address and service. A unix socket's path has slashes, so it has no service.
 pub(super) fn grpc_target(target: &str) -> (&str, &str) {
     if target.starts_with(UNIX) { (target, "") } else { target.split_once('/').unwrap_or((target, "")) }
 }
 
-/// Passing with this output if the probe has connected, and otherwise critical.
+/// The result of a connection probe: passing with the output `text` if it connected, and otherwise critical.
 fn judge_connection(outcome: &Outcome, text: impl FnOnce() -> String) -> Verdict {
     if *outcome == Outcome::Connected { Verdict::of(Status::Passing, text()) } else { Verdict::failure(outcome) }
 }
 
-/// `Header`: a map of lists; a single string is read as a list of one.
+/// Parses the field `Header`, a map of lists. A single string is read as a list of one.
 fn parse_header(fields: &Map<String, Value>) -> Result<BTreeMap<String, Vec<String>>, BadField> {
     let entry = |(name, value): (&String, &Value)| {
         let values = match value {
