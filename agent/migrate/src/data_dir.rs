@@ -20,7 +20,7 @@ pub enum Folder {
 /// Why a file cannot be imported.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
-    /// Without the text of the error, which may quote a token.
+    /// The file is not valid JSON. The message omits the parser's text, which may quote a token.
     #[error("it is not valid JSON from line {}, column {} on; register again what it held", .0.line(), .0.column())]
     Json(#[from] serde_json::Error),
     #[error("{0}; register again what it held")]
@@ -47,7 +47,7 @@ impl Folder {
         }
     }
 
-    /// The records for a file of this folder, its own first. Those of a later folder replace them.
+    /// Converts a file into records, its own first. Records from a later folder in `ALL` replace them.
     pub fn records(self, content: &[u8]) -> Result<Vec<Write>, FileError> {
         let mut value: Value = serde_json::from_slice(content)?;
         repair(&mut value);
@@ -61,20 +61,20 @@ impl Folder {
 }
 
 fn service(file: &Object<'_>) -> Result<Vec<Write>, FileError> {
-    // The oldest releases stored the service without an envelope.
+    // The oldest Consul releases stored the service at the top level, instead of under `Service`.
     let service = read_service(&file.object("Service").ok().flatten().unwrap_or(*file))?;
     if service.id.is_empty() || service.name.is_empty() {
         return Err(FileError::NoId);
     }
     let token = file.string("Token")?;
     let is_sidecar = file.boolean("LocallyRegisteredAsSidecar")?;
-    // Consul makes these checks at each start, and then deletes their files.
+    // A sidecar's default checks have no files: Consul recreates the checks at each start, and deletes their files.
     let mut writes = if is_sidecar { records::sidecar_checks(&service, &token)? } else { Vec::new() };
     writes.insert(0, records::registration(service, token, is_sidecar));
     Ok(writes)
 }
 
-/// The check counts as registered over HTTP whatever its `Source`, so a script needs `enable_script_checks`.
+/// Converts a check's file. Whatever its `Source`, a script then needs `enable_script_checks`, as if set over HTTP.
 fn check(file: &Object<'_>) -> Result<Write, FileError> {
     let row = file.object("Check")?.ok_or(FileError::NoId)?;
     let id = CheckId::from(id(&row)?);
@@ -91,7 +91,7 @@ fn check(file: &Object<'_>) -> Result<Write, FileError> {
         name: row.string("Name")?,
         notes: row.string("Notes")?,
         service_id: service_id.into(),
-        // It applied to the time of the registration.
+        // The stored status is dropped, since it was only valid at the time of the registration.
         status: None,
         token: file.string("Token")?,
         ..CheckSpec::parse_inner(definition)?

@@ -1,5 +1,5 @@
-//! Consul stores values that no client can use and that lictor cannot hold, such as a negative timeout. Skipping such a
-//! check would make its service healthy, so the value is reset instead.
+//! Resets values that Consul stores but lictor cannot represent, such as a check's negative timeout. Skipping such a
+//! check instead would make its service appear healthy.
 
 use lictor_api::http::registration;
 use lictor_base::json::Object;
@@ -8,7 +8,7 @@ use lictor_catalog::{Service, Status};
 use lictor_local::extension;
 use serde_json::Value;
 
-/// Fields whose content is a client's own, or may be negative.
+/// The fields that are never repaired, because their content is free-form or may be negative.
 const OPAQUE: [&str; 7] = ["Config", "Coord", "Header", "Meta", "NodeMeta", "ServiceMeta", "State"];
 
 /// Resets the values of a record that are out of range, and returns the names of their fields.
@@ -50,7 +50,7 @@ pub(crate) fn read_service(row: &Object<'_>) -> Result<Service, registration::Ba
     Ok(Service { port, ..service })
 }
 
-/// The text of an error of the HTTP API, without its mention of a request.
+/// The message of an HTTP API error, without the prefix "Request decode failed: ".
 pub(crate) fn cause(error: &impl std::fmt::Display) -> String {
     error.to_string().trim_start_matches("Request decode failed: ").to_owned()
 }

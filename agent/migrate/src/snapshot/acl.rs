@@ -1,4 +1,4 @@
-//! Policies, roles, tokens, auth methods and binding rules. They come in no order of dependence, and link by ID.
+//! Imports policies, roles, tokens, auth methods and binding rules, which link by ID and may come in any order.
 
 use super::state::{RowError, State, indexes, uuid};
 use crate::report::Reason;
@@ -88,7 +88,7 @@ pub(super) fn token(state: &mut State, record: &Value) -> Result<(), RowError> {
     let accessor = row.string("AccessorID")?;
     let secret_digest = digest(&secret);
     let token = Token {
-        // Consul gives a legacy token its accessor only some time after its creation.
+        // A legacy token may not have its accessor yet, so one is derived from the secret's digest.
         accessor: match secret_digest.first_chunk() {
             Some(bytes) if accessor.is_empty() => Uuid::from_bytes(*bytes),
             _ => uuid(&row, "AccessorID")?,
@@ -140,7 +140,7 @@ fn grants(state: &mut State, row: &Object<'_>) -> Result<Grants, RowError> {
     Ok(grants)
 }
 
-/// The one variable that templates take.
+/// Reads `Name`, the only variable of policy templates, from the object in `field`.
 fn variable(row: &Object<'_>, field: &str) -> Result<Option<String>, RowError> {
     Ok(row.object(field)?.map(|variables| variables.string("Name")).transpose()?)
 }
@@ -188,7 +188,7 @@ pub(super) fn binding_rule(state: &mut State, record: &Value) -> Result<(), RowE
     Ok(())
 }
 
-/// Completes the tables once all records were read. `datacenter`: that of the new cluster.
+/// Completes the ACL tables once all records were read. `datacenter` is the name of the new cluster's datacenter.
 pub(super) fn finish(state: &mut State, datacenter: Option<&str>) {
     for mut rule in std::mem::take(&mut state.binding_rules) {
         // Consul compares the names of auth methods regardless of case.
@@ -204,8 +204,8 @@ pub(super) fn finish(state: &mut State, datacenter: Option<&str>) {
     }
 
     let acl = state.import.store().acl().clone();
-    // A secondary datacenter has tokens but no record of a bootstrap. Without one, any caller could get a management
-    // token.
+    // A secondary datacenter's snapshot has tokens but no bootstrap record. Add one, or any caller could bootstrap ACLs
+    // and get a management token.
     if acl.bootstrapped() == Index(0) && acl.tokens().any(|token| token.accessor != Token::ANONYMOUS) {
         state.import.insert(ImportRow::AclBootstrap(state.last_index.max(Index(1))));
     }

@@ -26,7 +26,7 @@ const PRIMARY_ROOT: Reason = Reason::changed(
      all certificates must be replaced",
 );
 
-/// The CA's records, until all were read.
+/// The CA's records, which are collected until the whole snapshot has been read.
 #[derive(Debug, Default)]
 pub(super) struct Authorities {
     active: Option<Root>,
@@ -41,10 +41,10 @@ pub(super) struct Authorities {
 #[derive(Debug)]
 struct Root {
     certificate: String,
-    /// This root as signed by its predecessor, in PEM, or empty.
+    /// This root's certificate as cross-signed by the previous root, in PEM; empty if there is none.
     cross_signed: String,
     serial: u64,
-    /// Unix time in ms at which it was replaced.
+    /// When this root was replaced, as Unix time in ms.
     replaced_ms: u64,
     create_index: Index,
 }

@@ -1,4 +1,4 @@
-//! Nodes, services, checks, keys, sessions and prepared queries.
+//! Imports nodes, services, checks, keys, sessions and prepared queries from a Consul snapshot.
 
 use super::state::{KeyRecord, RowError, State, indexes, uuid};
 use crate::SERVERS_SERVICE;
@@ -28,7 +28,7 @@ const PEER_UPSTREAMS: Reason = Reason::changed("proxies with upstreams in peers"
 const PEER_FAILOVERS: Reason =
     Reason::changed("prepared queries that fail over to peers", "lictor has no cluster peering");
 
-/// A node, and perhaps one of its services or checks.
+/// Imports a `Register` record: a node, optionally with one of its services or checks.
 pub(super) fn registration(state: &mut State, record: &Value) -> Result<(), RowError> {
     let row = Object::of(record)?;
     let name = row.string("Node")?;
@@ -64,7 +64,7 @@ fn node(state: &mut State, row: &Object<'_>) -> Result<(), RowError> {
 
 fn service(state: &mut State, node: &NodeName, row: &Object<'_>) -> Result<(), RowError> {
     let mut service = read_service(row)?;
-    // Clients would be sent to the servers of the old cluster.
+    // The service `consul` is skipped, since it would send clients to the servers of the old cluster.
     if *service.id == *SERVERS_SERVICE && *service.name == *SERVERS_SERVICE {
         return Ok(());
     }
@@ -90,7 +90,7 @@ fn service(state: &mut State, node: &NodeName, row: &Object<'_>) -> Result<(), R
     Ok(())
 }
 
-/// The fields that a client may have set: a snapshot has the others too. `Config` is stored as the client wrote it.
+/// Recursively removes fields with Go's zero value, except within `Config`; `None` if nothing remains.
 pub(crate) fn without_zeros(value: &Value) -> Option<Value> {
     let pruned = match value {
         Value::Array(items) => items.iter().map(|item| without_zeros(item).unwrap_or_default()).collect(),
@@ -128,7 +128,7 @@ fn check(state: &mut State, node: &NodeName, row: &Object<'_>) -> Result<(), Row
     Ok(())
 }
 
-/// A coordinate that does not fit is dropped: its agent computes a new one.
+/// Imports network coordinates. An invalid coordinate is dropped, since its agent computes a new one.
 pub(super) fn coordinates(state: &mut State, record: &Value) -> Result<(), RowError> {
     for update in record.as_array().ok_or(RowError::Invalid("the list"))? {
         let node = update["Node"].as_str().and_then(|name| state.import.store().node(name));
@@ -146,12 +146,12 @@ fn coordinate(value: &Value) -> Option<Coordinate> {
     (vector, value["Height"].as_f64()?, value["Error"].as_f64()?, value["Adjustment"].as_f64()?).try_into().ok()
 }
 
-/// Sessions come before keys in a snapshot.
+/// Imports a KV entry. The session that locks it is already imported, since sessions precede keys in a snapshot.
 pub(super) fn key(state: &mut State, record: &KeyRecord) {
     let Ok(key) = str::from_utf8(&record.key.0) else {
         return state.report.add(BINARY_KEYS, record.key.0.escape_ascii());
     };
-    // A lock without a session could never be released.
+    // A lock whose session is missing is dropped, since it could never be released.
     let session = uuid::Uuid::try_parse_ascii(&record.session.0).ok();
     let entry = KvEntry {
         key,

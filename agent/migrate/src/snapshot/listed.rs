@@ -1,4 +1,4 @@
-//! Rows of Consul's HTTP API. They have the fields of its snapshot's records, and are converted in the same way.
+//! Converts rows from Consul's HTTP API. They have the same fields as snapshot records, and share their converters.
 
 use super::mesh::{self, LegacyIntentions};
 use super::state::{RowError, State};
@@ -9,18 +9,18 @@ use serde_json::{Value, json};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RowKind {
-    /// With its services and checks.
+    /// A node with its services and checks.
     Node,
     Policy,
     Role,
     Token,
     Query,
     Entry,
-    /// Before 1.9.
+    /// An intention in the format of Consul before 1.9.
     Intention,
 }
 
-/// A store with these rows, and the positions of those that it lacks wholly or in part, with the reason.
+/// Imports the rows into a new store. Also returns the position and error of each row that was not fully imported.
 pub(crate) fn convert(kind: RowKind, rows: &mut [Value]) -> (Store, Vec<(usize, String)>) {
     let mut state = State::default();
     let mut errors = Vec::new();
@@ -40,7 +40,7 @@ pub(crate) fn convert(kind: RowKind, rows: &mut [Value]) -> (Store, Vec<(usize, 
     (state.import.store().clone(), errors)
 }
 
-/// Takes the services and checks out of the row.
+/// Imports a node with its services and checks, which are moved out of `row`.
 fn node(state: &mut State, row: &mut Value) -> Result<(), RowError> {
     let [id, name, address, tagged, meta] =
         ["ID", "Node", "Address", "TaggedAddresses", "Meta"].map(|field| row[field].clone());

@@ -1,4 +1,4 @@
-//! Config entries, the intentions of releases before 1.9, and virtual addresses.
+//! Imports config entries, the intentions of Consul before 1.9, and virtual IP addresses.
 
 use super::record::{self, Raw};
 use super::state::{RowError, State, StateError, check_tenant, indexes};
@@ -24,10 +24,10 @@ const UNSUPPORTED: Reason = Reason::changed("config entries", "proxies do not ap
 const MANUAL_ADDRESSES: Reason =
     Reason::changed("virtual IP addresses", "those that were assigned by hand are dropped");
 
-/// What Consul stores with an entry, but is not part of it. It derives `Protocol` of `proxy-defaults` from `Config`.
+/// Fields that Consul adds to a stored config entry, and that are not reported as unknown settings.
 const BOOKKEEPING: [&str; 6] = ["Protocol", "Kind", "Hash", "CreateIndex", "ModifyIndex", "Status"];
 
-/// The sources of each destination, from intentions that are rows of their own.
+/// The intentions of Consul before 1.9, which were separate rows, grouped by destination.
 #[derive(Debug, Default)]
 pub(super) struct LegacyIntentions(BTreeMap<String, Destination>);
 
@@ -50,7 +50,7 @@ pub(super) struct AddressRecord {
     manual_ips: Option<Vec<Raw>>,
 }
 
-/// Before 1.13 the name was not nested.
+/// A service's name and peer. The name is in `service_name`, or in `name` before Consul 1.13.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct PeeredName {
@@ -73,11 +73,11 @@ pub(super) fn virtual_address(state: &mut State, record: &AddressRecord) {
     state.import.insert(ImportRow::VirtualAddress(name.into(), u32::from_be_bytes(*offset)));
 }
 
-/// The bytes hold the kind, and then the request that wrote the entry.
+/// Imports a config entry. `bytes` holds the entry's kind, followed by the request that wrote it.
 pub(super) fn config_entry(state: &mut State, mut bytes: &[u8]) -> Result<(), StateError> {
     let word = record::typed::<Raw>(&mut bytes).unwrap_or_default().lossy();
     let Ok(kind) = Kind::parse(&word) else {
-        // Consul derives this kind from the others.
+        // Consul derives `bound-api-gateway` entries from other entries, so their loss is not reported.
         if word != "bound-api-gateway" {
             state.report.add(UNKNOWN_KINDS, word);
         }
@@ -117,7 +117,7 @@ pub(super) fn insert(state: &mut State, value: &Value) -> Result<(), RowError> {
     let (entry, unknown) = ConfigEntry::decode_known(value)?;
     let is_default = |value: &Value| value == "default" || super::catalog::without_zeros(value).is_none();
     for setting in unknown.iter().filter(|key| !BOOKKEEPING.contains(&&*key.path) && !is_default(key.value)) {
-        // Without the setting, a source could match more clients.
+        // An intention with an unknown setting is refused: without the setting, it could match more clients.
         if entry.kind() == Kind::ServiceIntentions {
             return Err(RowError::Unsupported(setting.path.clone()));
         }
@@ -132,15 +132,15 @@ pub(super) fn insert(state: &mut State, value: &Value) -> Result<(), RowError> {
     Ok(())
 }
 
-/// Skips the entries that begin a chain beyond lictor's limits, which would also block every write of `proxy-defaults`.
+/// Drops the entries whose discovery chains do not compile in lictor. They would block writes of `proxy-defaults`.
 pub(super) fn skip_broken_chains(state: &mut State) {
-    // From the start of a chain to its end, so that a sound resolver outlives the router before it.
+    // Routers go first and resolvers last, so that a valid resolver is not dropped because of a broken router.
     let kinds = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
-    // A skipped resolver takes its subsets with it, which other chains may use.
+    // Repeat until nothing is dropped: other chains may use the subsets of a dropped resolver.
     while kinds.into_iter().any(|kind| skip_broken(state, kind)) {}
 }
 
-/// Returns whether an entry of this kind was skipped.
+/// Drops the entries of this kind whose discovery chains do not compile. Returns whether any was dropped.
 fn skip_broken(state: &mut State, kind: Kind) -> bool {
     let entries = state.import.store().config_entries().clone();
     let mut has_skipped = false;

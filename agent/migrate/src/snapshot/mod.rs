@@ -28,13 +28,13 @@ use lictor_catalog::{Index, Store};
 use lictor_core::archive::{self, ArchiveError, Meta};
 use std::io::Read;
 
-/// How Consul's `state.bin` begins: a map whose one key is `LastIndex`.
+/// The first bytes of Consul's `state.bin`: a msgpack map whose one key is `LastIndex`.
 const CONSUL_MAGIC: &[u8] = b"\x81\xa9LastIndex";
 
-/// The settings of the cluster that a snapshot of Consul is read for.
+/// The settings of the lictor cluster into which a Consul snapshot is imported.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Target<'a> {
-    /// `None` if it is not known.
+    /// The name of the cluster's datacenter; `None` if it is not known.
     pub datacenter: Option<&'a str>,
     pub session_ttl_exact: bool,
 }
@@ -46,13 +46,13 @@ pub struct Snapshot {
     pub source: archive::Source,
     pub store: Store,
     pub census: Vec<Count>,
-    /// `None` if lictor wrote the snapshot.
+    /// What the import of a Consul snapshot skipped or changed; `None` if lictor wrote the snapshot.
     pub report: Option<Report>,
-    /// The same. It is empty if Consul's snapshot names no datacenter.
+    /// The datacenter that a Consul snapshot names, or empty; `None` if lictor wrote the snapshot.
     pub consul_datacenter: Option<String>,
 }
 
-/// The records of one type in a snapshot.
+/// The number and total size of the records of one type in a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Count {
     pub name: &'static str,
@@ -71,7 +71,7 @@ pub enum Error {
 
 enum Content {
     Lictor(Box<lictor_catalog::Restore>),
-    /// An error is reported only if the checksums show that damage has not caused it.
+    /// The result of reading Consul's state. An error is reported only after the checksums have ruled out corruption.
     Consul(Box<Result<State, StateError>>),
 }
 

@@ -1,4 +1,4 @@
-//! Consul's msgpack. It is the old dialect, in which text and bytes are both "raw" and need not be UTF-8.
+//! Decodes Consul's msgpack: the old dialect, in which text and bytes are both "raw" and need not be UTF-8.
 
 use serde::de::{self, DeserializeSeed, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -10,7 +10,7 @@ use time::format_description::well_known::Rfc3339;
 use time::{Duration, OffsetDateTime, UtcOffset};
 
 const DEPTH_MAX: usize = 64;
-/// Maximum number of values in a record that is decoded into JSON, where each takes up to a hundred times its size.
+/// Maximum number of values in a record that is decoded into JSON, where each may take 100 times its encoded size.
 const VALUES_MAX: usize = 1 << 18;
 /// Seconds from the year 1 to 1970.
 const UNIX_EPOCH_S: i64 = 62_135_596_800;
@@ -76,7 +76,7 @@ impl Visitor<'_> for RawVisitor {
 
 #[derive(Clone, Copy)]
 struct Json<'a> {
-    /// Number of values that the record may still have.
+    /// The number of values that may still be decoded before the record exceeds `VALUES_MAX`.
     budget: &'a Cell<usize>,
     is_time: bool,
 }
@@ -114,7 +114,7 @@ impl<'de> Visitor<'de> for Json<'_> {
         Ok(value.into())
     }
 
-    /// Go stores every number of a free map as a float, and shows a whole one without a fraction.
+    /// Makes a whole float an integer. Go stores all numbers of a free-form map as floats, but prints `1.0` as `1`.
     fn visit_f64<E>(self, value: f64) -> Result<Value, E> {
         Ok(if value.fract() == 0.0 && value.abs() < 1e18 { (value as i64).into() } else { value.into() })
     }
@@ -147,7 +147,7 @@ impl<'de> Visitor<'de> for Json<'_> {
     }
 }
 
-/// Go's binary form of a time, as text in its own zone; null if it is not set.
+/// Converts a time from Go's binary encoding to RFC 3339 in its own time zone; null for an unset time.
 fn time(bytes: &[u8]) -> Option<Value> {
     // Version 2 appends the seconds of the offset, which RFC 3339 cannot express.
     let [1 | 2, rest @ ..] = bytes else { return None };

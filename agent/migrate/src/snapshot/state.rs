@@ -16,7 +16,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::io::{self, BufReader, Read};
 
-/// Maximum size of a record in bytes. A larger row would not pass through the log.
+/// Maximum size of a record in bytes. A larger row could not be replicated through the Raft log.
 const RECORD_MAX: u64 = 64 << 20;
 
 const PEERINGS: Reason = Reason::skipped("peerings", "lictor has no cluster peering");
@@ -82,11 +82,11 @@ enum RecordHandler {
     ConfigEntry,
     VirtualAddress,
     Skip(Reason),
-    /// Consul's own bookkeeping.
+    /// A record of Consul's internal state, which is dropped without a note in the report.
     Ignore,
 }
 
-/// The types of the community edition, with the names that Consul shows.
+/// The record types of Consul's community edition: number, name as Consul shows it, and handler.
 const TYPES: &[(u8, &str, RecordHandler)] = &[
     (0, "Register", RecordHandler::Row(catalog::registration)),
     (2, "KVS", RecordHandler::Key),
@@ -117,12 +117,12 @@ const TYPES: &[(u8, &str, RecordHandler)] = &[
     (42, "Resource", RecordHandler::Ignore),
 ];
 
-/// The records that were read so far.
+/// The state of an import: the records of a Consul snapshot that were read so far.
 #[derive(Debug, Default)]
 pub struct State {
     pub(super) import: Import,
     pub(super) report: Report,
-    /// Held until the end, since their auth methods may come later.
+    /// The binding rules, which are imported last because their auth methods may come later in the snapshot.
     pub(super) binding_rules: Vec<BindingRule>,
     pub(super) authorities: Authorities,
     pub(super) intentions: LegacyIntentions,
@@ -130,7 +130,7 @@ pub struct State {
     pub(super) datacenter: String,
     target_datacenter: Option<String>,
     pub(super) session_ttl_exact: bool,
-    /// The index of the header, for rows that have none.
+    /// The `LastIndex` in the snapshot's header, which is used for rows without an index.
     pub(super) last_index: Index,
     census: BTreeMap<u8, Count>,
 }
@@ -239,14 +239,14 @@ impl State {
         Ok(())
     }
 
-    /// The records by type, the largest first.
+    /// The number and size of the records of each type, ordered by descending size.
     pub(super) fn census(&self) -> Vec<Count> {
         let mut census: Vec<Count> = self.census.values().copied().collect();
         census.sort_by_key(|count| std::cmp::Reverse(count.bytes));
         census
     }
 
-    /// The store at `index` or later, and what it lacks.
+    /// Finishes the import. Returns the store, whose index is at least `index`, and the report of what was skipped.
     ///
     /// # Errors
     /// [`StateError::Damaged`] or [`StateError::Acl`].
@@ -269,20 +269,20 @@ pub(super) fn check_tenant(namespace: Option<&str>, partition: Option<&str>) -> 
     Ok(())
 }
 
-/// Names a row in messages. The ID of a session or a query is a capability, so it is left out.
+/// Names a row in messages. The ID of a session or a query is left out, since knowing it grants access.
 fn describe(kind: &str, row: &Value) -> String {
     let names = [&row["AccessorID"], &row["Node"], &row["Service"]["ID"], &row["Check"]["CheckID"], &row["Name"]];
     let names: Vec<&str> = names.into_iter().filter_map(Value::as_str).filter(|name| !name.is_empty()).collect();
     format!("{kind} {:?}", names.join("/"))
 }
 
-/// `CreateIndex` and `ModifyIndex`.
+/// Reads a row's `CreateIndex` and `ModifyIndex`.
 pub(super) fn indexes(row: &Object<'_>) -> Result<(Index, Index), BadField> {
     let index = |name| row.number(name, u64::MAX).map(|index| Index(index.unwrap_or_default()));
     Ok((index("CreateIndex")?, index("ModifyIndex")?))
 }
 
-/// A field that holds a UUID.
+/// Reads the UUID in the field `name`.
 pub(super) fn uuid(row: &Object<'_>, name: &'static str) -> Result<uuid::Uuid, RowError> {
     row.string(name)?.parse().or(Err(RowError::Invalid(name)))
 }
