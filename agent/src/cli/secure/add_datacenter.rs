@@ -2,12 +2,13 @@
 
 use super::add_server::{template, wan_addresses};
 use super::address::Address;
+use super::connection::{self, Connector};
 use super::files::{self, CONFIG, PRIVATE};
 use super::folder::{self, Folder};
 use super::init::{machine_settings, merge};
 use super::peers::bootstrap_settings;
 use super::primary::{self, Access};
-use super::{addresses, connection, install_dir, server_steps};
+use super::{addresses, install_dir, server_steps};
 use crate::cli::args::{flag_value, required, text, texts};
 use crate::cli::client::{self, Client};
 use crate::cli::verb::{CommandError, Environment, Output};
@@ -38,7 +39,8 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     }
     let wan = wan_addresses(matches, servers.len())?;
 
-    let primary = connection::primary(matches, environment)?;
+    let connector = Connector { matches, environment };
+    let primary = connector.primary()?;
     let primary_name = primary.cluster.datacenter.to_lowercase();
     if name == primary_name {
         return Err(CommandError::Refused(format!("{name} is the primary datacenter: choose another name")));
@@ -46,7 +48,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
 
     let all = Folder::all(matches)?;
     let connect = || {
-        let client = connection::connect(matches, environment, &primary)?;
+        let client = connector.connect(&primary)?;
         connection::datacenter(&client, Some(&primary_name)).map(|_| client)
     };
     if let Some(existing) = all.iter().find(|known| known.is_of(&name)) {

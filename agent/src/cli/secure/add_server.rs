@@ -1,10 +1,11 @@
 //! `secure add-server`: the files of one more server, modelled on those of an existing one.
 
+use super::connection::Connector;
 use super::files::{self, CONFIG, PRIVATE};
 use super::folder::{self, Folder};
 use super::init::machine_settings;
 use super::outdated::{self, Change};
-use super::{addresses, ca, connection, install_dir, operator, peers, primary, server_steps};
+use super::{addresses, ca, install_dir, operator, peers, primary, server_steps};
 use crate::cli::args::{flag_value, flag_values, text};
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
@@ -44,9 +45,10 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     };
     let wan = wan_addresses(matches, 1)?;
 
-    let mut folder = connection::selected(matches, environment)?;
+    let connector = Connector { matches, environment };
+    let mut folder = connector.selected()?;
     folder.refuse_kubernetes()?;
-    let mut report = outdated::refuse(matches, environment, std::slice::from_ref(&folder), Change::NewServer(address))?;
+    let mut report = outdated::refuse(connector, std::slice::from_ref(&folder), Change::NewServer(address))?;
 
     let mut servers = folder.all_servers();
     // A server whose files are missing is added again under its number. A removed one keeps its files.
@@ -74,7 +76,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         }
         report += &format!("==> {address} is a server already, and keeps its files in {}\n", dir.display());
     } else {
-        let rings = connection::probe_any(matches, environment, &folder, &primary::keyring_request());
+        let rings = connector.probe_any(&folder, &primary::keyring_request());
         // The folder's key may have been rotated.
         if let Some(Ok(key)) = rings.map(|rings| primary::gossip_key(&rings)) {
             config["encrypt"] = key.into();

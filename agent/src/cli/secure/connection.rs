@@ -18,125 +18,106 @@ use tokio::time::timeout;
 const SERVERS_MAX: usize = 4;
 pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The datacenter that `-datacenter` names, or else the primary.
-pub(super) fn selected(matches: &ArgMatches, environment: &Environment) -> Result<Folder, CommandError> {
-    flag_value(matches, "datacenter")
-        .map_or_else(|| primary(matches, environment), |name| Folder::named(matches, &name))
+/// The flags and variables that select a datacenter and override the folder's connection settings.
+#[derive(Clone, Copy)]
+pub(super) struct Connector<'a> {
+    pub(super) matches: &'a ArgMatches,
+    pub(super) environment: &'a Environment,
 }
 
-/// After a promotion, the first datacenter may be gone or still call itself the primary. So only the others are asked.
-pub(super) fn primary(matches: &ArgMatches, environment: &Environment) -> Result<Folder, CommandError> {
-    let mut added = Folder::all(matches)?;
-    let first = added.remove(0);
-    let primary_known_to = |folder: &Folder, server: Address| {
-        let agent = probe(matches, environment, folder, &server, Request::get("/v1/agent/self"))?;
-        let config = &agent["Config"];
-        if config["Server"] == true { config["PrimaryDatacenter"].as_str().map(str::to_owned) } else { None }
-    };
-    let servers = added.iter().flat_map(|folder| folder.servers().into_values().map(move |server| (folder, server)));
-    let running = servers.take(SERVERS_MAX).find_map(|(folder, server)| primary_known_to(folder, server));
-    let is_primary = |folder: &Folder| {
-        running.clone().or_else(|| folder.setting("/primary_datacenter")).is_some_and(|name| folder.is_of(&name))
-    };
-    Ok(added.into_iter().find(is_primary).unwrap_or(first))
-}
-
-/// The response of the first of the folder's servers that gives one in time.
-pub(super) fn probe_any(
-    matches: &ArgMatches,
-    environment: &Environment,
-    folder: &Folder,
-    request: &Request,
-) -> Option<Value> {
-    folder
-        .servers()
-        .values()
-        .take(SERVERS_MAX)
-        .find_map(|server| probe(matches, environment, folder, server, request.clone()))
-}
-
-/// A read for a command that also works without a running cluster.
-pub(super) fn probe(
-    matches: &ArgMatches,
-    environment: &Environment,
-    folder: &Folder,
-    server: &Address,
-    request: Request,
-) -> Option<Value> {
-    // The environment may name an agent of another cluster, which must not get this folder's token.
-    let given =
-        |name: &str| if name.starts_with("client-") || name.starts_with("token") { flag(matches, name) } else { None };
-    let env = |name: &str| {
-        let is_credential = name.contains("_CLIENT_") || name.contains("_TOKEN");
-        let value = if is_credential { variable(environment, name) } else { None };
-        value.or_else(|| default(folder, server, name))
-    };
-
-    let client = Client::new(Options::resolve(&given, false, &env).ok()?).ok()?;
-    client.block_on(async { timeout(PROBE_TIMEOUT, client.send(request)).await }).ok()?.ok()?.json().ok()
-}
-
-fn client(
-    matches: &ArgMatches,
-    environment: &Environment,
-    folder: &Folder,
-    server: &Address,
-) -> Result<Client, CommandError> {
-    let env = |name: &str| variable(environment, name).or_else(|| default(folder, server, name));
-    Ok(Client::new(Options::resolve(&|name| flag(matches, name), false, &env)?)?)
-}
-
-/// `-datacenter` selects files here, and is no parameter of the requests.
-fn flag(matches: &ArgMatches, name: &str) -> Option<String> {
-    if name == "datacenter" { None } else { matches.try_get_one::<String>(name).ok().flatten().cloned() }
-}
-
-fn variable(environment: &Environment, name: &str) -> Option<String> {
-    (environment.env)(name).filter(|value| !value.is_empty())
-}
-
-/// Whether `-folder` is given, or its default exists.
-fn has_folder(matches: &ArgMatches) -> bool {
-    matches.value_source("folder") != Some(ValueSource::DefaultValue)
-        || flag_value(matches, "folder").is_some_and(|path| Path::new(&path).exists())
-}
-
-/// As [`selected`], for a command that also works without a folder.
-pub(super) fn selected_if_any(matches: &ArgMatches, environment: &Environment) -> Result<Option<Folder>, CommandError> {
-    has_folder(matches).then(|| selected(matches, environment)).transpose()
-}
-
-/// A client whose requests go to the selected datacenter, with or without a folder.
-pub(super) fn open(matches: &ArgMatches, environment: &Environment) -> Result<Client, CommandError> {
-    open_with(matches, environment, selected_if_any(matches, environment)?.as_ref())
-}
-
-/// As [`open`], with the result of [`selected_if_any`].
-pub(super) fn open_with(
-    matches: &ArgMatches,
-    environment: &Environment,
-    folder: Option<&Folder>,
-) -> Result<Client, CommandError> {
-    let Some(folder) = folder else { return environment.client(matches) };
-    // The environment may name an agent of another datacenter.
-    Ok(connect(matches, environment, folder)?.with_datacenter(flag_value(matches, "datacenter")))
-}
-
-/// A client of the first server in the folder that responds, unless flags or the environment name an agent.
-pub(super) fn connect(
-    matches: &ArgMatches,
-    environment: &Environment,
-    folder: &Folder,
-) -> Result<Client, CommandError> {
-    let mut failure = CommandError::Refused(format!("{} names no server", folder.path.display()));
-    for server in folder.servers().into_values() {
-        let client = client(matches, environment, folder, &server)?;
-        match client.get::<String>("/v1/status/leader", &[]) {
-            Ok(_) => return Ok(client),
-            Err(error) => failure = error.into(),
-        }
+impl Connector<'_> {
+    /// The datacenter that `-datacenter` names, or else the primary.
+    pub(super) fn selected(self) -> Result<Folder, CommandError> {
+        flag_value(self.matches, "datacenter").map_or_else(|| self.primary(), |name| Folder::named(self.matches, &name))
     }
-    Err(failure)
+
+    /// After a promotion, the first datacenter may be gone or still call itself the primary. So only the others are asked.
+    pub(super) fn primary(self) -> Result<Folder, CommandError> {
+        let mut added = Folder::all(self.matches)?;
+        let first = added.remove(0);
+        let primary_known_to = |folder: &Folder, server: Address| {
+            let agent = self.probe(folder, &server, Request::get("/v1/agent/self"))?;
+            let config = &agent["Config"];
+            if config["Server"] == true { config["PrimaryDatacenter"].as_str().map(str::to_owned) } else { None }
+        };
+        let servers =
+            added.iter().flat_map(|folder| folder.servers().into_values().map(move |server| (folder, server)));
+        let running = servers.take(SERVERS_MAX).find_map(|(folder, server)| primary_known_to(folder, server));
+        let is_primary = |folder: &Folder| {
+            running.clone().or_else(|| folder.setting("/primary_datacenter")).is_some_and(|name| folder.is_of(&name))
+        };
+        Ok(added.into_iter().find(is_primary).unwrap_or(first))
+    }
+
+    /// The response of the first of the folder's servers that gives one in time.
+    pub(super) fn probe_any(self, folder: &Folder, request: &Request) -> Option<Value> {
+        folder.servers().values().take(SERVERS_MAX).find_map(|server| self.probe(folder, server, request.clone()))
+    }
+
+    /// A read for a command that also works without a running cluster.
+    pub(super) fn probe(self, folder: &Folder, server: &Address, request: Request) -> Option<Value> {
+        // The environment may name an agent of another cluster, which must not get this folder's token.
+        let given =
+            |name: &str| if name.starts_with("client-") || name.starts_with("token") { self.flag(name) } else { None };
+        let env = |name: &str| {
+            let is_credential = name.contains("_CLIENT_") || name.contains("_TOKEN");
+            let value = if is_credential { self.variable(name) } else { None };
+            value.or_else(|| default(folder, server, name))
+        };
+
+        let client = Client::new(Options::resolve(&given, false, &env).ok()?).ok()?;
+        client.block_on(async { timeout(PROBE_TIMEOUT, client.send(request)).await }).ok()?.ok()?.json().ok()
+    }
+
+    fn client(self, folder: &Folder, server: &Address) -> Result<Client, CommandError> {
+        let env = |name: &str| self.variable(name).or_else(|| default(folder, server, name));
+        Ok(Client::new(Options::resolve(&|name| self.flag(name), false, &env)?)?)
+    }
+
+    /// `-datacenter` selects files here, and is no parameter of the requests.
+    fn flag(self, name: &str) -> Option<String> {
+        if name == "datacenter" { None } else { self.matches.try_get_one::<String>(name).ok().flatten().cloned() }
+    }
+
+    fn variable(self, name: &str) -> Option<String> {
+        (self.environment.env)(name).filter(|value| !value.is_empty())
+    }
+
+    /// Whether `-folder` is given, or its default exists.
+    fn has_folder(self) -> bool {
+        self.matches.value_source("folder") != Some(ValueSource::DefaultValue)
+            || flag_value(self.matches, "folder").is_some_and(|path| Path::new(&path).exists())
+    }
+
+    /// As [`Self::selected`], for a command that also works without a folder.
+    pub(super) fn selected_if_any(self) -> Result<Option<Folder>, CommandError> {
+        self.has_folder().then(|| self.selected()).transpose()
+    }
+
+    /// A client whose requests go to the selected datacenter, with or without a folder.
+    pub(super) fn open(self) -> Result<Client, CommandError> {
+        self.open_with(self.selected_if_any()?.as_ref())
+    }
+
+    /// As [`Self::open`], with the result of [`Self::selected_if_any`].
+    pub(super) fn open_with(self, folder: Option<&Folder>) -> Result<Client, CommandError> {
+        let Some(folder) = folder else { return self.environment.client(self.matches) };
+        // The environment may name an agent of another datacenter.
+        Ok(self.connect(folder)?.with_datacenter(flag_value(self.matches, "datacenter")))
+    }
+
+    /// A client of the first server in the folder that responds, unless flags or the environment name an agent.
+    pub(super) fn connect(self, folder: &Folder) -> Result<Client, CommandError> {
+        let mut failure = CommandError::Refused(format!("{} names no server", folder.path.display()));
+        for server in folder.servers().into_values() {
+            let client = self.client(folder, &server)?;
+            match client.get::<String>("/v1/status/leader", &[]) {
+                Ok(_) => return Ok(client),
+                Err(error) => failure = error.into(),
+            }
+        }
+        Err(failure)
+    }
 }
 
 /// The datacenter of the client's agent, which must be the `expected` one, if any.

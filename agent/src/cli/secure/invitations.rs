@@ -1,6 +1,7 @@
 //! `secure invitations`, and the requests about stored invitations that other commands share.
 
-use super::{connection, folder};
+use super::connection::Connector;
+use super::folder;
 use crate::cli::client::{self, Client};
 use crate::cli::format::{self, Format};
 use crate::cli::table;
@@ -24,7 +25,7 @@ pub(crate) fn arguments(command: Command) -> Command {
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let format = Format::read(matches)?;
-    let client = connection::open(matches, environment)?;
+    let client = Connector { matches, environment }.open()?;
     let invitations = list(&client)?;
     Ok(match format {
         Format::Json => format::json(&invitations),

@@ -1,9 +1,10 @@
 //! `secure join-token`: signs an invitation with the folder's key, or has the servers store one.
 
 use super::address::Address;
+use super::connection::Connector;
 use super::folder::{self, Cluster, Folder, INVITATION_KEY};
 use super::invitation::Invitation;
-use super::{certificates, connection, files, invitations, no_randomness, random_uuid};
+use super::{certificates, files, invitations, no_randomness, random_uuid};
 use crate::cli::args::{flag_value, flag_values, is_on, text, texts};
 use crate::cli::client::{self, Client};
 use crate::cli::tls::now;
@@ -64,7 +65,8 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         return Err(CommandError::usage("Give either -node for one machine, or -group for many"));
     }
 
-    let folder = connection::selected_if_any(matches, environment)?;
+    let connector = Connector { matches, environment };
+    let folder = connector.selected_if_any()?;
     // The pods of the chart's servers get new addresses at each restart, unlike its Services.
     if let Some(folder) = folder.as_ref().filter(|folder| servers.is_empty() && folder.cluster.secret.is_some()) {
         servers.extend(folder.cluster.servers.iter().map(lasting_service));
@@ -78,7 +80,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         }
         (folder, node) => {
             let validity = validity.or_else(|| node.is_some().then_some(NODE_VALIDITY));
-            store(matches, &connection::open_with(matches, environment, folder.as_ref())?, validity, servers)
+            store(matches, &connector.open_with(folder.as_ref())?, validity, servers)
         }
     }
 }

@@ -3,14 +3,15 @@
 //! Only evidence refuses a command. A cluster that does not respond may be the reason for running it.
 
 use super::address::Address;
+use super::certificates;
+use super::connection::Connector;
 use super::files::{self, CERTIFICATE};
 use super::folder::Folder;
 use super::handshake::{is_signed_by, resolve};
-use super::{certificates, connection};
 use crate::cli::args::is_on;
 use crate::cli::tls::authority_files;
-use crate::cli::verb::{CommandError, Environment};
-use clap::{Arg, ArgMatches};
+use crate::cli::verb::CommandError;
+use clap::Arg;
 use lictor_api::ca::agents;
 use lictor_client::Request;
 use lictor_config::flags::switch;
@@ -34,13 +35,8 @@ pub(super) enum Change<'a> {
 }
 
 /// Refuses folders that are behind their datacenters. Returns a report of what could not be compared.
-pub(super) fn refuse(
-    matches: &ArgMatches,
-    environment: &Environment,
-    folders: &[Folder],
-    change: Change<'_>,
-) -> Result<String, CommandError> {
-    if is_on(matches, FORCE) {
+pub(super) fn refuse(connector: Connector<'_>, folders: &[Folder], change: Change<'_>) -> Result<String, CommandError> {
+    if is_on(connector.matches, FORCE) {
         return Ok(String::new());
     }
 
@@ -74,13 +70,13 @@ pub(super) fn refuse(
         let responding = Vec::from_iter(presented.iter().map(|(server, _)| server.clone()));
         // Such a datacenter would not get the new CA.
         if matches!(change, Change::NewCa | Change::OldCaRemoval)
-            && let Some(name) = unknown_datacenter(matches, environment, folder, &responding, folders)
+            && let Some(name) = unknown_datacenter(connector, folder, &responding, folders)
         {
             return Err(outdated(format!("it lacks the datacenter {name}")));
         }
 
         let added = if let Change::NewServer(address) = change { Some(address) } else { None };
-        match unknown_voters(matches, environment, folder, &responding, added) {
+        match unknown_voters(connector, folder, &responding, added) {
             Some(voters) if voters.is_empty() => {}
             Some(voters) => return Err(outdated(format!("it lacks these voters: {}", voters.join(", ")))),
             None => {
@@ -110,27 +106,24 @@ fn renewed_elsewhere(folder: &Folder) -> Option<&Address> {
 
 /// A datacenter that the folder's servers know, and that is none of `all`.
 fn unknown_datacenter(
-    matches: &ArgMatches,
-    environment: &Environment,
+    connector: Connector<'_>,
     folder: &Folder,
     responding: &[Address],
     all: &[Folder],
 ) -> Option<String> {
-    let list =
-        |server| connection::probe(matches, environment, folder, server, Request::get("/v1/catalog/datacenters"));
+    let list = |server| connector.probe(folder, server, Request::get("/v1/catalog/datacenters"));
     let names: Vec<String> = serde_json::from_value(responding.iter().find_map(list)?).ok()?;
     names.into_iter().find(|name| !all.iter().any(|known| known.is_of(name)))
 }
 
 /// The names of the live voters that are none of the folder's servers. `None` if that is unknown.
 fn unknown_voters(
-    matches: &ArgMatches,
-    environment: &Environment,
+    connector: Connector<'_>,
     folder: &Folder,
     responding: &[Address],
     added: Option<&Address>,
 ) -> Option<Vec<String>> {
-    let get = |server, request| connection::probe(matches, environment, folder, server, request);
+    let get = |server, request| connector.probe(folder, server, request);
     let (peers, members) = responding.iter().find_map(|server| {
         let peers = get(server, Request::get("/v1/operator/raft/configuration").query("stale", ""))?;
         Some((peers, get(server, Request::get("/v1/agent/members"))?))

@@ -1,6 +1,7 @@
 //! `secure remove-server`: retires a server from the folder.
 
-use super::{HTTPS_PORT, addresses, connection, folder, operator, peers};
+use super::connection::Connector;
+use super::{HTTPS_PORT, addresses, folder, operator, peers};
 use crate::cli::args::text;
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
@@ -17,7 +18,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let [address] = &addresses(matches)?[..] else {
         return Err(CommandError::usage("Give the address of the server: -server=IP"));
     };
-    let mut folder = connection::selected(matches, environment)?;
+    let mut folder = Connector { matches, environment }.selected()?;
     folder.refuse_kubernetes()?;
 
     let numbers = Vec::from_iter(

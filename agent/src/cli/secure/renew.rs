@@ -1,5 +1,6 @@
 //! `secure renew`: new certificates for the servers, also of a new CA, or a new gossip key in their files.
 
+use super::connection::Connector;
 use super::files::{self, CONFIG, PRIVATE};
 use super::folder::{self, Folder, MANAGEMENT_TOKEN};
 use super::init::merge;
@@ -69,7 +70,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         (_, true) => Change::OldCaRemoval,
         _ => Change::Renewal,
     };
-    let mut report = outdated::refuse(matches, environment, &folders, change)?;
+    let mut report = outdated::refuse(Connector { matches, environment }, &folders, change)?;
     if let Some(key) = matches.get_one::<String>("gossip-key") {
         return Ok(Output::text(report + &set_gossip_key(&folders, key, is_on(matches, "bootstrap"))?));
     }

@@ -1,7 +1,8 @@
 //! `secure revoke`: withdraws the access of an invitation or an invited machine, whose certificate is bound to its agent token.
 
+use super::connection::{self, Connector};
+use super::folder;
 use super::invitations::{self, Inventory};
-use super::{connection, folder};
 use crate::cli::args::{flag_value, is_on, repeated_flags, text};
 use crate::cli::client::{self, Client};
 use crate::cli::nodes;
@@ -61,9 +62,10 @@ pub(crate) fn arguments(command: Command) -> Command {
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let [gone, dry_run, machines] = ["gone", "dry-run", "machines"].map(|name| is_on(matches, name));
     let flags = repeated_flags(matches);
+    let connector = Connector { matches, environment };
     // Only an agent in the node's datacenter can remove a member.
     let connect = || {
-        let client = connection::open(matches, environment)?;
+        let client = connector.open()?;
         connection::datacenter(&client, flag_value(matches, "datacenter").as_deref()).map(|name| (client, name))
     };
     match (flag_value(matches, "node"), flag_value(matches, "invitation"), gone) {
@@ -71,9 +73,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             let (client, datacenter) = connect()?;
             revoke_node(&client, &datacenter, &node, &flags)
         }
-        (None, Some(id), false) if !dry_run => {
-            revoke_invitation(&connection::open(matches, environment)?, &id, machines, &flags)
-        }
+        (None, Some(id), false) if !dry_run => revoke_invitation(&connector.open()?, &id, machines, &flags),
         (None, None, true) if !machines => {
             let (client, datacenter) = connect()?;
             revoke_gone(&client, &datacenter, dry_run)
