@@ -41,9 +41,8 @@ fn apply_flags(matches: &ArgMatches, old: BindingRule) -> Result<BindingRule, Co
     })
 }
 
-fn by_id(client: &Client, matches: &ArgMatches) -> Result<String, CommandError> {
-    let start = id(matches)?;
-    resolve_id(client, "/v1/acl/binding-rules", "ID", "binding rule", &start)
+fn by_id(client: &Client, start: &str) -> Result<String, CommandError> {
+    resolve_id(client, "/v1/acl/binding-rules", "ID", "binding rule", start)
 }
 
 fn id(matches: &ArgMatches) -> Result<String, CommandError> {
@@ -75,9 +74,9 @@ pub(crate) fn read_arguments(command: Command) -> Command {
 
 pub(crate) fn read(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let show = Printer::read(matches)?;
-    id(matches)?;
+    let start = id(matches)?;
     let client = environment.client(matches)?;
-    let id = by_id(&client, matches)?;
+    let id = by_id(&client, &start)?;
     let context = CommandError::context(format!("Error reading binding rule {id:?}"));
     let found: BindingRule = client.get(&format!("{RULE}/{id}"), &[]).map_err(context)?;
     Ok(show.output(&found))
@@ -90,9 +89,9 @@ pub(crate) fn update_arguments(command: Command) -> Command {
 
 pub(crate) fn update(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let show = Printer::read(matches)?;
-    id(matches)?;
+    let start = id(matches)?;
     let client = environment.client(matches)?;
-    let id = by_id(&client, matches)?;
+    let id = by_id(&client, &start)?;
     let path = format!("{RULE}/{id}");
     let context = format!("Error updating binding rule {id:?}");
     let old: BindingRule = client.get(&path, &[]).map_err(CommandError::context(context.clone()))?;
@@ -121,8 +120,8 @@ pub(crate) fn delete_arguments(command: Command) -> Command {
 }
 
 pub(crate) fn delete(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
-    id(matches)?;
+    let start = id(matches)?;
     let client = environment.client(matches)?;
-    let id = by_id(&client, matches)?;
+    let id = by_id(&client, &start)?;
     delete_row(&client, &format!("{RULE}/{id}"), "binding rule", &id)
 }

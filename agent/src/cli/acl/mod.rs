@@ -135,6 +135,19 @@ fn selector_flags() -> [Arg; 2] {
     [text("id", "ID", "Select by ID, or by a unique prefix"), text("name", "NAME", "Select by name")]
 }
 
+/// The policy or role that `-id` or `-name` selects.
+enum Selector {
+    Id(String),
+    Name(String),
+}
+
+impl Selector {
+    fn read(matches: &ArgMatches) -> Result<Self, CommandError> {
+        let selector = flag_value(matches, "id").map(Self::Id).or_else(|| flag_value(matches, "name").map(Self::Name));
+        selector.ok_or_else(|| CommandError::usage("Must specify either the -id or -name parameters"))
+    }
+}
+
 /// The arguments of `read` for a policy or a role.
 fn read_arguments(command: Command) -> Command {
     client::server_options(command.args(selector_flags()).args(show::flags()))

@@ -2,7 +2,9 @@
 
 use super::objects::Policy;
 use super::show::{self, Printer};
-use super::{delete_unused, flag_value, flag_values, is_on, put, required, resolve_id, selector_flags, text, texts};
+use super::{
+    Selector, delete_unused, flag_value, flag_values, is_on, put, required, resolve_id, selector_flags, text, texts,
+};
 use crate::cli::apply::users;
 use crate::cli::client::{self, Client, escape};
 use crate::cli::data;
@@ -59,33 +61,20 @@ fn by_id(client: &Client, start: &str) -> Result<String, CommandError> {
     resolve_id(client, "/v1/acl/policies", "ID", "policy", start)
 }
 
-/// The policy that `-id` or `-name` selects.
-enum Selector {
-    Id(String),
-    Name(String),
+fn path(client: &Client, selector: &Selector) -> Result<String, CommandError> {
+    Ok(match selector {
+        Selector::Id(start) => format!("{POLICY}/{}", by_id(client, start)?),
+        Selector::Name(name) => format!("{POLICY}/name/{}", escape(name)),
+    })
 }
 
-impl Selector {
-    fn read(matches: &ArgMatches) -> Result<Self, CommandError> {
-        let selector = flag_value(matches, "id").map(Self::Id).or_else(|| flag_value(matches, "name").map(Self::Name));
-        selector.ok_or_else(|| CommandError::usage("Must specify either the -id or -name parameters"))
-    }
-
-    fn path(&self, client: &Client) -> Result<String, CommandError> {
-        Ok(match self {
-            Self::Id(start) => format!("{POLICY}/{}", by_id(client, start)?),
-            Self::Name(name) => format!("{POLICY}/name/{}", escape(name)),
-        })
-    }
-
-    /// Reads the selected policy.
-    fn current(&self, client: &Client) -> Result<Policy, CommandError> {
-        let context = "Error determining policy ID";
-        let found = client.find(&self.path(client)?, &[]).map_err(CommandError::context(context))?;
-        let (Self::Id(given) | Self::Name(given)) = self;
-        let kind = if matches!(self, Self::Id(_)) { "ID" } else { "name" };
-        found.ok_or_else(|| CommandError::Refused(format!("{context}: No such policy with {kind}: {given}")))
-    }
+/// Reads the selected policy.
+fn current(client: &Client, selector: &Selector) -> Result<Policy, CommandError> {
+    let context = "Error determining policy ID";
+    let found = client.find(&path(client, selector)?, &[]).map_err(CommandError::context(context))?;
+    let (Selector::Id(given) | Selector::Name(given)) = selector;
+    let kind = if matches!(selector, Selector::Id(_)) { "ID" } else { "name" };
+    found.ok_or_else(|| CommandError::Refused(format!("{context}: No such policy with {kind}: {given}")))
 }
 
 pub(crate) fn read(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
@@ -94,7 +83,7 @@ pub(crate) fn read(matches: &ArgMatches, environment: &Environment) -> Result<Ou
     let client = environment.client(matches)?;
     let (Selector::Id(given) | Selector::Name(given)) = &selector;
     let found: Option<Policy> = client
-        .find(&selector.path(&client)?, &[])
+        .find(&path(&client, &selector)?, &[])
         .map_err(CommandError::context(format!("Error reading policy {given:?}")))?;
     let found = found.ok_or_else(|| CommandError::Refused(format!("Error policy not found: {given}")))?;
     Ok(show.output(&found))
@@ -116,7 +105,7 @@ pub(crate) fn update(matches: &ArgMatches, environment: &Environment) -> Result<
     let selector = Selector::read(matches)?;
     let rules = rules(matches)?;
     let client = environment.client(matches)?;
-    let old = selector.current(&client)?;
+    let old = current(&client, &selector)?;
     let base = if is_on(matches, "no-merge") { Policy::default() } else { old.clone() };
     let policy = Policy {
         id: old.id.clone(),
@@ -142,7 +131,7 @@ pub(crate) fn delete(matches: &ArgMatches, environment: &Environment) -> Result<
     let client = environment.client(matches)?;
     let id = match &selector {
         Selector::Id(start) => by_id(&client, start)?,
-        Selector::Name(_) => selector.current(&client)?.id,
+        Selector::Name(_) => current(&client, &selector)?.id,
     };
     delete_unused(&client, matches, "policy", &id, users::of_policy)
 }

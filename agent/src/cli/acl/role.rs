@@ -2,7 +2,7 @@
 
 use super::objects::Role;
 use super::show::{self, Printer};
-use super::{delete_unused, flag_value, grants, is_on, put, required, resolve_id, text};
+use super::{Selector, delete_unused, flag_value, grants, is_on, put, required, resolve_id, text};
 use crate::cli::apply::users;
 use crate::cli::client::{self, Client, escape};
 use crate::cli::verb::{CommandError, Environment, Output};
@@ -42,12 +42,11 @@ pub(crate) fn create(matches: &ArgMatches, environment: &Environment) -> Result<
 
 pub(crate) fn read(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let show = Printer::read(matches)?;
-    let (kind, given, path) = match (flag_value(matches, "id"), flag_value(matches, "name")) {
-        (Some(start), _) => ("ID", start.clone(), format!("{ROLE}/{}", by_id(&environment.client(matches)?, &start)?)),
-        (None, Some(name)) => ("name", name.clone(), format!("{ROLE}/name/{}", escape(&name))),
-        (None, None) => {
-            return Err(CommandError::usage("Must specify either the -id or -name parameters"));
+    let (kind, given, path) = match Selector::read(matches)? {
+        Selector::Id(start) => {
+            ("ID", start.clone(), format!("{ROLE}/{}", by_id(&environment.client(matches)?, &start)?))
         }
+        Selector::Name(name) => ("name", name.clone(), format!("{ROLE}/name/{}", escape(&name))),
     };
     let found: Option<Role> = environment
         .client(matches)?
@@ -94,16 +93,12 @@ pub(crate) fn list(matches: &ArgMatches, environment: &Environment) -> Result<Ou
 }
 
 pub(crate) fn delete(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
-    let id = flag_value(matches, "id");
-    let name = flag_value(matches, "name");
-    if id.is_none() && name.is_none() {
-        return Err(CommandError::usage("Must specify the -id or -name parameters"));
-    }
+    let selector =
+        Selector::read(matches).map_err(|_unnamed| CommandError::usage("Must specify the -id or -name parameters"))?;
     let client = environment.client(matches)?;
-    let id = match (id, name) {
-        (Some(start), _) => by_id(&client, &start)?,
-        (None, name) => {
-            let name = name.unwrap_or_default();
+    let id = match selector {
+        Selector::Id(start) => by_id(&client, &start)?,
+        Selector::Name(name) => {
             let context = "Error determining role ID";
             let found: Option<Role> =
                 client.find(&format!("{ROLE}/name/{}", escape(&name)), &[]).map_err(CommandError::context(context))?;
