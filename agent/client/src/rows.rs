@@ -72,7 +72,7 @@ pub struct Service {
 }
 
 /// A further address of an instance, listed under a tag such as `lan` or `wan`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, Default, Hash, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct TaggedAddress {
     pub address: String,
@@ -127,6 +127,14 @@ pub struct Check {
     pub definition: serde_json::Value,
 }
 
+/// A node's instances: a map by ID from `catalog/node`, or a list from `catalog/node-services`.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct NodeServices<S, N = IgnoredAny> {
+    pub node: Option<N>,
+    pub services: Option<S>,
+}
+
 /// An entry of the key/value store. `session` is the session that holds its lock, if any.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -140,6 +148,22 @@ pub struct Pair {
     pub create_index: u64,
     pub modify_index: u64,
     pub lock_index: u64,
+}
+
+/// The response to a transaction, as far as it reports failures.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct TxnOutcome {
+    #[serde(deserialize_with = "nullable")]
+    pub errors: Vec<TxnError>,
+}
+
+/// The reason why one operation of a transaction has failed.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct TxnError {
+    pub op_index: usize,
+    pub what: String,
 }
 
 /// Any object of which only the ID is needed.
@@ -168,9 +192,21 @@ pub struct AgentConfig {
     pub version: String,
 }
 
-/// The `Member` object of `agent/self`. `addr` is the IP address that the agent advertises.
-#[derive(Default, Deserialize)]
+/// A member of the gossip pool. `addr` is the IP address that it advertises, and `status` is Serf's number.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct Member {
+    pub name: String,
     pub addr: String,
+    pub port: u16,
+    pub tags: Option<BTreeMap<String, String>>,
+    pub status: u8,
+    pub protocol_cur: u8,
+}
+
+impl Member {
+    /// The value of a tag, which is empty if the member lacks it.
+    pub fn tag(&self, name: &str) -> &str {
+        self.tags.as_ref().and_then(|tags| tags.get(name)).map_or("", String::as_str)
+    }
 }

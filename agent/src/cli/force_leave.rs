@@ -8,8 +8,8 @@ use client::{Client, ClientError};
 use lictor_base::nearest::nearest;
 use lictor_catalog::Status;
 use lictor_client::Request;
+use lictor_client::rows::Member;
 use lictor_config::flags::switch;
-use serde_json::Value;
 
 pub(crate) fn arguments(command: Command) -> Command {
     client::options(
@@ -75,6 +75,6 @@ fn deregister(client: &Client, node: &str, status: Status) -> Result<Output, Com
 }
 
 fn member_names(client: &Client, wan: bool) -> Option<Vec<String>> {
-    let members: Vec<Value> = client.get("/v1/agent/members", wan.then(|| ("wan", "1".to_owned())).as_slice()).ok()?;
-    Some(members.iter().filter_map(|member| member["Name"].as_str()).map(str::to_owned).collect())
+    let members: Vec<Member> = client.get("/v1/agent/members", wan.then(|| ("wan", "1".to_owned())).as_slice()).ok()?;
+    Some(members.into_iter().map(|member| member.name).collect())
 }

@@ -5,10 +5,9 @@ use super::format::{self, Format};
 use super::table::{self, Tone};
 use super::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
+use lictor_client::rows::Member;
 use lictor_config::flags::switch;
 use lictor_local::checks::host_and_port;
-use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 pub(crate) fn arguments(command: Command) -> Command {
     client::options(command.args([
@@ -19,17 +18,6 @@ pub(crate) fn arguments(command: Command) -> Command {
         Arg::new("filter").long("filter").value_name("EXPRESSION").help("Show members that match"),
         format::flag(),
     ]))
-}
-
-#[derive(Clone, Debug, Default, Deserialize, Serialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct Member {
-    name: String,
-    addr: String,
-    port: u16,
-    tags: Option<BTreeMap<String, String>>,
-    status: u8,
-    protocol_cur: u8,
 }
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
@@ -67,7 +55,7 @@ const NO_MATCH_CODE: u8 = 2;
 /// Servers first, then by name.
 fn sorted(mut members: Vec<Member>, status: &regex_lite::Regex) -> Vec<Member> {
     members.retain(|member| status.is_match(status_name(member.status)));
-    let is_server = |member: &Member| member.tags.iter().flatten().any(|(tag, role)| tag == "role" && role == "consul");
+    let is_server = |member: &Member| member.tag("role") == "consul";
     members.sort_by(|a, b| is_server(b).cmp(&is_server(a)).then_with(|| a.name.cmp(&b.name)));
     members
 }
@@ -104,8 +92,7 @@ fn address(member: &Member) -> String {
 }
 
 fn row(member: &Member) -> Vec<String> {
-    let tags = member.tags.clone().unwrap_or_default();
-    let tag = |name: &str| tags.get(name).cloned().unwrap_or_default();
+    let tag = |name| member.tag(name).to_owned();
     let (kind, segment) = match tag("role").as_str() {
         "consul" => ("server", "<all>".to_owned()),
         "node" => {

@@ -4,9 +4,8 @@ use crate::cli::format::{self, Format};
 use crate::cli::verb::{CommandError, Environment, Output};
 use crate::cli::{client, table};
 use clap::{Arg, ArgMatches, Command};
-use lictor_client::rows::Service;
+use lictor_client::rows::{NodeServices, Service};
 use lictor_config::flags::switch;
-use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) fn arguments(command: Command) -> Command {
@@ -19,12 +18,6 @@ pub(crate) fn arguments(command: Command) -> Command {
 }
 
 type Names = BTreeMap<String, BTreeSet<String>>;
-
-#[derive(Deserialize)]
-struct NodeServices {
-    #[serde(rename = "Services")]
-    services: Option<BTreeMap<String, Service>>,
-}
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let query = super::node_meta(matches)?;
@@ -40,7 +33,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         }
         Some(node) => {
             let path = format!("/v1/catalog/node/{}", client::escape(node));
-            let found: Option<NodeServices> = client.get(&path, &query).map_err(context())?;
+            let found: Option<NodeServices<BTreeMap<String, Service>>> = client.get(&path, &query).map_err(context())?;
             let mut names = Names::new();
             for instance in found.and_then(|node| node.services).unwrap_or_default().into_values() {
                 names.entry(instance.name).or_default().extend(instance.tags);

@@ -6,19 +6,12 @@ use crate::cli::client::{self, Client, ClientError};
 use lictor_base::list::short_list;
 use lictor_catalog::model::SERVERS_SERVICE;
 use lictor_catalog::shared_node::SHARED_NODE;
-use lictor_client::rows::{HealthEntry, Service};
-use serde::Deserialize;
+use lictor_client::rows::{HealthEntry, NodeServices, Service};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 const REMEDY: &str = "A load balancer before the ordinary port gives each server a copy, and heartbeats reach only one. Open \
 ports.shared_http or ports.shared_https on the servers, and balance that port. Then deregister the copies.";
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct NodeServices {
-    services: Option<Vec<Service>>,
-}
 
 /// Without an address, or with a local one, an instance is a program on each server's own machine.
 fn is_elsewhere(instance: &Service) -> bool {
@@ -40,7 +33,7 @@ pub(super) fn examine(client: &Client, service: Option<&str>, report: &mut Repor
 
 fn instances_on(client: &Client, node: &str, service: Option<&str>) -> Result<Vec<Service>, ClientError> {
     let path = format!("/v1/catalog/node-services/{}", client::escape(node));
-    let node: Option<NodeServices> = client.get(&path, &[("stale", String::new())])?;
+    let node: Option<NodeServices<Vec<Service>>> = client.get(&path, &[("stale", String::new())])?;
     let mut instances = node.and_then(|node| node.services).unwrap_or_default();
     instances.retain(|instance| service.is_none_or(|name| name.eq_ignore_ascii_case(&instance.name)));
     Ok(instances)

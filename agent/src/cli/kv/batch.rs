@@ -2,7 +2,7 @@
 
 use crate::cli::client::Client;
 use crate::cli::table::printable;
-use lictor_client::rows::Pair;
+use lictor_client::rows::{Pair, TxnOutcome};
 use lictor_client::{ClientError, Request};
 use lictor_config::encoding::base64;
 use serde::Deserialize;
@@ -106,7 +106,7 @@ fn of_key(operation: &Operation<'_>, cause: ClientError) -> BatchError {
 pub(crate) fn explained(mut error: ClientError) -> (ClientError, Option<usize>) {
     let mut position = None;
     if let ClientError::Status { body, .. } = &mut error
-        && let Ok(Rollback { errors }) = serde_json::from_str(body)
+        && let Ok(TxnOutcome { errors }) = serde_json::from_str(body)
         && let Some(failure) = errors.first()
     {
         *body = printable(&failure.what);
@@ -145,20 +145,6 @@ struct Lookups {
 struct Lookup {
     #[serde(rename = "KV")]
     pair: Pair,
-}
-
-/// The response to a transaction that has failed.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Rollback {
-    errors: Vec<OperationFailure>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct OperationFailure {
-    op_index: usize,
-    what: String,
 }
 
 #[cfg(test)]

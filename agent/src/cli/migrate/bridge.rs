@@ -8,8 +8,8 @@ use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_api::http::bridge::Status;
 use lictor_client::Request;
+use lictor_client::rows::Member;
 use lictor_config::flags::switch;
-use serde_json::Value;
 use std::time::Duration;
 
 const PATH: &str = "/v1/operator/bridge";
@@ -121,8 +121,8 @@ fn stop_arguments(command: Command) -> Command {
 fn stop(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let client = environment.client(matches)?;
     if client.get::<Status>(PATH, &[])?.phase == "running" && !is_on(matches, "force") {
-        let members: Vec<Value> = client.get("/v1/agent/members", &[])?;
-        if members.iter().any(|member| member["Status"] == 1 && member["Tags"]["role"] != "consul") {
+        let members: Vec<Member> = client.get("/v1/agent/members", &[])?;
+        if members.iter().any(|member| member.status == 1 && member.tag("role") != "consul") {
             let effect = "Client agents run lictor, and would lose Consul's services and keys";
             return Err(CommandError::Refused(format!("{effect}: move them back first, or add -force")));
         }

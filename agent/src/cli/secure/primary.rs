@@ -3,6 +3,7 @@
 use crate::cli::client::Client;
 use crate::cli::verb::CommandError;
 use lictor_client::Request;
+use lictor_client::rows::Member;
 use lictor_dispatch::authorize::REPLICATION_TOKEN;
 use lictor_gossip::MemberStatus;
 use serde_json::{Value, json};
@@ -79,19 +80,16 @@ fn description(secondary: &str) -> String {
 }
 
 fn wan_addresses(client: &Client, primary: &str, secondary: &str) -> Result<Vec<SocketAddr>, CommandError> {
-    let members = client.get::<Option<Vec<Value>>>("/v1/agent/members", &[("wan", "1".to_owned())]);
+    let members = client.get::<Option<Vec<Member>>>("/v1/agent/members", &[("wan", "1".to_owned())]);
     let mut members = members.map_err(CommandError::context("Error listing the WAN members"))?.unwrap_or_default();
-    members.retain(|member| member["Status"] != MemberStatus::Left.code());
-    if members.iter().any(|member| member["Tags"]["dc"] == secondary) {
+    members.retain(|member| member.status != MemberStatus::Left.code());
+    if members.iter().any(|member| member.tag("dc") == secondary) {
         return Err(CommandError::Refused(format!(
             "{primary} already knows a datacenter {secondary}: choose another name"
         )));
     }
-    let address = |member: &Value| {
-        Some(SocketAddr::new(member["Addr"].as_str()?.parse().ok()?, member["Port"].as_u64()?.try_into().ok()?))
-    };
-    let addresses: Vec<_> =
-        members.iter().filter(|member| member["Tags"]["dc"] == primary).filter_map(address).collect();
+    let address = |member: &Member| Some(SocketAddr::new(member.addr.parse().ok()?, member.port));
+    let addresses: Vec<_> = members.iter().filter(|member| member.tag("dc") == primary).filter_map(address).collect();
     if addresses.is_empty() {
         return Err(CommandError::Refused(format!(
             "the agent lists no WAN member of {primary}: use a management token, and a server whose ports.serf_wan is open"

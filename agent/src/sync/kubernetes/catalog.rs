@@ -5,7 +5,7 @@ use super::cluster::ClusterId;
 use super::instances::SOURCE;
 use super::mirror::{CHECK_TYPE, Row, on_check};
 use lictor_catalog::Status;
-use lictor_client::rows::{Check, nullable};
+use lictor_client::rows::{Check, NodeServices, TxnOutcome, nullable};
 use lictor_client::{Agent, ClientError, Request};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
@@ -38,13 +38,6 @@ pub(crate) enum CatalogError {
     Refused(String),
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct NodeServices<T> {
-    node: Option<Node>,
-    services: Option<T>,
-}
-
 #[derive(Deserialize, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Node {
@@ -55,20 +48,6 @@ struct Node {
     /// Written back unchanged, with the index for check-and-set.
     #[serde(flatten)]
     other_fields: BTreeMap<String, Value>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Outcome {
-    #[serde(deserialize_with = "nullable")]
-    errors: Vec<OperationError>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct OperationError {
-    op_index: usize,
-    what: String,
 }
 
 pub(super) struct Catalog<'a, A> {
@@ -83,7 +62,7 @@ impl<A: Agent> Catalog<'_, A> {
     /// `former` is an ID that `cluster` is known to have had.
     pub(super) async fn claim(&self, cluster: &ClusterId, former: &ClusterId) -> Result<(), CatalogError> {
         let name = &self.settings.node;
-        let (found, _) = self.get::<Option<NodeServices<IgnoredAny>>>("/v1/catalog/node-services/").await?;
+        let (found, _) = self.get::<Option<NodeServices<IgnoredAny, Node>>>("/v1/catalog/node-services/").await?;
         let found = found.and_then(|found| found.node);
         let is_new = found.is_none();
         let mut node = found.unwrap_or_else(|| Node {
@@ -111,7 +90,8 @@ impl<A: Agent> Catalog<'_, A> {
 
     /// The node's instances, and whether the token hides some. Also corrects the node's own check.
     pub(super) async fn refresh(&self) -> Result<(BTreeMap<String, Row>, bool), CatalogError> {
-        let (found, is_filtered) = self.get::<Option<NodeServices<Vec<Row>>>>("/v1/catalog/node-services/").await?;
+        let (found, is_filtered) =
+            self.get::<Option<NodeServices<Vec<Row>, Node>>>("/v1/catalog/node-services/").await?;
         let found = found.filter(|found| found.node.is_some());
         let rows = found.ok_or_else(|| CatalogError::NoNode(self.settings.node.clone()))?.services;
         let mut rows: BTreeMap<_, _> = rows.into_iter().flatten().map(|row| (row.id.clone(), row)).collect();
@@ -145,7 +125,7 @@ impl<A: Agent> Catalog<'_, A> {
         let response = self.client.send(Request::put("/v1/txn").queries(fence).body(body)).await?;
         match (response.status, response.json()) {
             (200, Ok(_)) => Ok(BTreeMap::new()),
-            (409, Ok(Outcome { errors })) if errors.iter().any(|error| error.op_index < operations.len()) => {
+            (409, Ok(TxnOutcome { errors })) if errors.iter().any(|error| error.op_index < operations.len()) => {
                 Ok(errors.into_iter().map(|error| (error.op_index, error.what)).collect())
             }
             _ => Err(ClientError::from(response).into()),

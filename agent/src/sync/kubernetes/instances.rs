@@ -5,7 +5,7 @@ use super::objects::{
     ANNOTATION, DecodeError, Decoded, Endpoint, Family, Node, Port, Service, ServiceType, SliceContent,
 };
 use super::{Settings, names};
-use lictor_client::rows::{Locality, Port as NamedPort, Weights, nullable};
+use lictor_client::rows::{Locality, Port as NamedPort, TaggedAddress, Weights, nullable};
 use lictor_cloud::k8s::Key;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use serde::{Deserialize, Serialize};
@@ -51,13 +51,6 @@ pub(super) struct Registration {
     weights: Weights,
     #[serde(skip_serializing_if = "Option::is_none")]
     locality: Option<Locality>,
-}
-
-#[derive(Clone, Debug, Hash, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct TaggedAddress {
-    address: String,
-    port: u16,
 }
 
 impl Registration {
