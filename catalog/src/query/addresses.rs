@@ -7,17 +7,17 @@ use crate::store::Store;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// The length of a label in DNS.
+/// Maximum length of a DNS label, in bytes. A name of this length is short enough wherever its dots are.
 const PLAIN_NAME_MAX: usize = 63;
 
-/// The nodes, and the instances with their nodes, that have this address of their own: what a reverse look-up names.
+/// The nodes and the instances that are registered with this address, for a reverse DNS look-up.
 #[must_use]
 pub fn at_address(store: &Store, address: IpAddr) -> (Vec<Arc<Node>>, Vec<Arc<Service>>) {
     (store.nodes.at_address(address).cloned().collect(), store.services.at_address(address).cloned().collect())
 }
 
-/// As [`at_address`], with only the first readable rows. Thousands may share an address, and DNS takes the first whose name it
-/// can use.
+/// As [`at_address`], but only the readable rows up to the first with a valid DNS name. Thousands of rows may share an
+/// address, and DNS uses only the first valid name.
 pub fn first_at_address(
     store: &Store,
     address: IpAddr,
@@ -26,8 +26,8 @@ pub fn first_at_address(
     let nodes = store.nodes.at_address(address).filter(|node| permissions.node_read(&node.name));
     let services = store.services.at_address(address).filter(|service| may_read_instance(permissions, service));
     (
-        until_plain(nodes, |node| &node.name, is_host_label),
-        until_plain(services, |service| &service.name, |label| !label.is_empty()),
+        until_valid_name(nodes, |node| &node.name, is_host_label),
+        until_valid_name(services, |service| &service.name, |label| !label.is_empty()),
     )
 }
 
@@ -38,7 +38,7 @@ fn is_host_label(label: &str) -> bool {
 }
 
 /// The rows up to the first one whose name is surely valid in DNS.
-fn until_plain<'a, T: 'a>(
+fn until_valid_name<'a, T: 'a>(
     rows: impl Iterator<Item = &'a Arc<T>>,
     name: fn(&T) -> &str,
     is_label: impl Fn(&str) -> bool,

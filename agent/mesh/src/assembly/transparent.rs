@@ -8,9 +8,9 @@ use lictor_catalog::mesh::{Upstream, UpstreamConfig};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Each costs two blocking queries.
-const IMPLICIT_MAX: usize = 1000;
-/// Below the 4,096 names with which a proxy can reconnect.
+/// Maximum number of implicit upstreams of a transparent proxy. Each costs two blocking queries.
+const IMPLICIT_UPSTREAMS_MAX: usize = 1000;
+/// Maximum number of Envoy clusters of a proxy. It is below the 4,096 names that an xDS reconnection may list.
 const CLUSTERS_MAX: usize = 4000;
 
 impl Assembly<'_> {
@@ -69,19 +69,20 @@ impl Assembly<'_> {
         };
         let Some(defaults) = defaults else { return Ok(Vec::new()) };
 
-        // Addresses are assigned in rising order, so a new service displaces none at the limit.
+        // At the limit, the oldest services stay: virtual addresses are assigned in rising order.
         let mut names: BTreeMap<_, _> = redirection.addresses.iter().map(|(name, address)| (*address, name)).collect();
         for address in own.proxy.upstreams.iter().filter_map(|upstream| redirection.address_of(upstream)) {
             names.remove(&address);
         }
-        if names.len() > IMPLICIT_MAX {
+        if names.len() > IMPLICIT_UPSTREAMS_MAX {
             self.warnings.push(format!(
-                "only the first {IMPLICIT_MAX} virtual addresses get traffic; deny the unused services by intentions"
+                "only the first {IMPLICIT_UPSTREAMS_MAX} virtual addresses get traffic; \
+                 deny the unused services by intentions"
             ));
         }
 
         let upstream = |name: &String| Upstream { destination_name: name.clone(), ..Upstream::default() };
-        let upstreams = names.into_values().take(IMPLICIT_MAX).map(upstream).collect();
+        let upstreams = names.into_values().take(IMPLICIT_UPSTREAMS_MAX).map(upstream).collect();
         Ok(own.merge_upstreams(upstreams, &defaults).unwrap_or_else(|invalid| {
             self.warnings.push(format!("only the registered upstreams get traffic: {invalid}"));
             Vec::new()
