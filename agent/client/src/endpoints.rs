@@ -1,9 +1,10 @@
 //! Requests that several clients send.
 
 use crate::{Agent, ClientError, Request};
+use lictor_bodies::acl::AclQuestion;
+use lictor_bodies::check::CheckUpdate;
 use lictor_catalog::Status;
 use serde::Deserialize;
-use serde_json::json;
 
 pub async fn knows_leader(agent: &impl Agent) -> bool {
     let response = agent.send(Request::get("/v1/status/leader")).await;
@@ -17,7 +18,11 @@ pub async fn authorize(agent: &impl Agent, access: &str, resources: &[(&str, &st
     struct Decision {
         allow: bool,
     }
-    let permissions = resources.iter().map(|(kind, name)| json!({"Resource": kind, "Segment": name, "Access": access}));
+    let permissions = resources.iter().map(|&(kind, name)| AclQuestion {
+        resource: kind.to_owned(),
+        segment: name.to_owned(),
+        access: access.to_owned(),
+    });
     let response = agent.send(Request::post("/v1/internal/acl/authorize").json(&Vec::from_iter(permissions))).await?;
     // ACLs are disabled.
     if response.status == 401 {
@@ -28,5 +33,6 @@ pub async fn authorize(agent: &impl Agent, access: &str, resources: &[(&str, &st
 
 /// Sets the status of a TTL check.
 pub fn check_update(id: &str, status: Status, output: &str) -> Request {
-    Request::put("/v1/agent/check/update/").name(id).json(&json!({"Status": status.as_str(), "Output": output}))
+    let update = CheckUpdate { status: status.as_str().to_owned(), output: output.to_owned() };
+    Request::put("/v1/agent/check/update/").name(id).json(&update)
 }

@@ -6,7 +6,7 @@ use super::download::{self, SaveError};
 use super::status::{Status, grace};
 use lictor_api::conditions::BackupSchedule;
 use lictor_client::Download;
-use lictor_client::lock::{Lock, LockError, Session, Slots};
+use lictor_client::lock::{self, Lock, LockError, Slots};
 use lictor_runtime::os::clock::unix_ms;
 use lictor_runtime::os::signals::Signals;
 use lictor_runtime::storage::backups::{Directory, DirectoryError};
@@ -86,7 +86,7 @@ impl<'a, A: Download> Saver<'a, A> {
                 continue;
             }
             let slots = Slots::with_value(&self.settings.lock_key);
-            match Lock::open(self.client, slots, Session::new("lictor snapshot agent"), LOCK_RETRIES).await {
+            match Lock::open(self.client, slots, lock::session("lictor snapshot agent"), LOCK_RETRIES).await {
                 Ok(lock) => return lock,
                 Err(error) => self.note_lock_error(&error.into()),
             }

@@ -9,7 +9,7 @@ use super::verb::{CommandError, Environment, Output};
 use crate::cli::args::{flag_value, is_on, text};
 use clap::{Arg, ArgMatches, Command, value_parser};
 use lictor_base::time::parse_duration;
-use lictor_client::lock::{Lock, LockError, Session, Slots, clean_prefix};
+use lictor_client::lock::{self, Lock, LockError, Slots, clean_prefix};
 use lictor_config::flags::switch;
 use lictor_runtime::os::process::{Process, exit_code};
 use lictor_runtime::os::signals::{Signal, Signals};
@@ -130,7 +130,7 @@ async fn hold(client: &Client, settings: &Settings) -> Result<Output, CommandErr
 
     // From here on no signal ends this process before the lock is released.
     let mut signals = child::signals().map_err(failed("Lock setup failed"))?;
-    let opened = Lock::open(client, Slots::new(prefix, *limit), Session::new(&settings.name), settings.retries).await;
+    let opened = Lock::open(client, Slots::new(prefix, *limit), lock::session(&settings.name), settings.retries).await;
     let mut lock = opened.map_err(|error| match error {
         ClientError::Status { .. } => CommandError::context("Lock setup failed")(error),
         _ => CommandError::context("Error querying Consul agent")(error),

@@ -10,7 +10,8 @@ use crate::{Agent, ClientError, Request, Response, Watch, race};
 use futures_util::FutureExt as _;
 use lictor_base::backoff::Backoff;
 use lictor_base::time::{Instant, format_duration};
-use serde::{Deserialize, Serialize};
+use lictor_bodies::session::SessionRequest;
+use serde::Deserialize;
 use slots::LockState;
 use std::cell::Cell;
 use std::time::Duration;
@@ -51,36 +52,20 @@ impl LockError {
     }
 }
 
-/// The settings of a lock's session.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct Session<'a> {
-    name: &'a str,
-    #[serde(rename = "TTL")]
-    ttl: String,
-    behavior: &'a str,
-    #[serde(flatten)]
-    node: Option<ExternalNode<'a>>,
+/// The settings of a lock's session on the agent's node.
+pub fn session(name: &str) -> SessionRequest {
+    SessionRequest {
+        name: name.to_owned(),
+        ttl: format_duration(TTL),
+        behavior: "release".to_owned(),
+        ..SessionRequest::default()
+    }
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct ExternalNode<'a> {
-    node: &'a str,
-    node_checks: &'a [&'a str],
-    lock_delay: &'a str,
-}
-
-impl<'a> Session<'a> {
-    /// A session on the agent's node.
-    pub fn new(name: &'a str) -> Self {
-        Self { name, ttl: format_duration(TTL), behavior: "release", node: None }
-    }
-
-    /// A session that survives the agent at which it was created. It has no lock delay, so writes must be fenced.
-    pub fn on_node(name: &'a str, node: &'a str) -> Self {
-        Self { node: Some(ExternalNode { node, node_checks: &[], lock_delay: "1ms" }), ..Self::new(name) }
-    }
+/// The settings of a session that survives the agent at which it was created. It has no lock delay, so writes must be fenced.
+pub fn session_on_node(name: &str, node: &str) -> SessionRequest {
+    let lock_delay = Duration::from_millis(1).into();
+    SessionRequest { node: node.to_owned(), node_checks: Some(Vec::new()), lock_delay, ..session(name) }
 }
 
 /// A contender for a lock, with its session.
@@ -97,10 +82,15 @@ pub struct Lock<'a, A> {
 
 impl<'a, A: Agent> Lock<'a, A> {
     /// Creates the session.
-    pub async fn open(agent: &'a A, slots: Slots, mut session: Session<'_>, retries: u32) -> Result<Self, ClientError> {
+    pub async fn open(
+        agent: &'a A,
+        slots: Slots,
+        mut session: SessionRequest,
+        retries: u32,
+    ) -> Result<Self, ClientError> {
         // A contender's key must not outlive its session.
         if !slots.is_mutex() {
-            session.behavior = "delete";
+            "delete".clone_into(&mut session.behavior);
         }
         let renewed_at = Cell::new(agent.now());
         let mut response = agent.send(Request::put("/v1/session/create").json(&session)).await?;

@@ -13,7 +13,7 @@ use super::status::Status;
 use futures_util::future::select_all;
 use lictor_api::conditions::SYNC_PREFIX;
 use lictor_base::time::Instant;
-use lictor_client::lock::{Lock, LockError, Session, Slots};
+use lictor_client::lock::{self, Lock, LockError, Slots};
 use lictor_client::{Agent, ProblemLog};
 use lictor_cloud::k8s::Cluster;
 use lictor_runtime::net::metrics_port;
@@ -136,7 +136,7 @@ impl<'a, A: Agent> Runner<'a, A> {
         }
         self.catalog.claim(&id, &id).await?;
         let slots = Slots::with_value(&format!("{SYNC_PREFIX}{node}"));
-        Ok(Lock::open(client, slots, Session::on_node(SESSION_NAME, node), LOCK_RETRIES)
+        Ok(Lock::open(client, slots, lock::session_on_node(SESSION_NAME, node), LOCK_RETRIES)
             .await
             .map_err(LockError::from)?)
     }
