@@ -5,7 +5,6 @@
 
 mod backup;
 pub mod cli;
-mod definition;
 mod http_error;
 #[cfg(feature = "malformed")]
 pub mod malformed;

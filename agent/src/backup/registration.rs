@@ -2,9 +2,9 @@
 
 use super::Settings;
 use super::status::{Status, grace};
-use crate::definition::{CheckDefinition, ServiceDefinition};
-use lictor_base::time::format_duration;
 use lictor_catalog::model::Status as Health;
+use lictor_client::bodies::check::CheckDefinition;
+use lictor_client::bodies::service::ServiceDefinition;
 use lictor_client::{Agent, ClientError, ProblemLog, Request, check_update};
 use lictor_runtime::os::clock;
 use std::cell::Cell;
@@ -105,17 +105,22 @@ impl<'a, A: Agent> Registration<'a, A> {
     }
 
     /// The checks have Consul's names, which alerts may refer to.
-    fn definition(&self) -> ServiceDefinition<'_> {
+    fn definition(&self) -> ServiceDefinition {
         let Settings { service, interval, deregister_after, .. } = self.settings;
-        let check = |kind, name, ttl| {
-            CheckDefinition::with_ttl(self.check_id(kind), name, format_duration(ttl), Health::Passing)
+        let check = |kind, name: &str, ttl: Duration| CheckDefinition {
+            check_id: self.check_id(kind),
+            name: name.to_owned(),
+            ttl: ttl.into(),
+            status: Health::Passing.as_str().to_owned(),
+            ..CheckDefinition::default()
         };
         let mut alive = check(ALIVE, "Consul Snapshot Agent Alive", ALIVE_TTL);
         if !deregister_after.is_zero() {
-            alive.deregister_critical_service_after = Some(format_duration(*deregister_after));
+            alive.deregister_critical_service_after = (*deregister_after).into();
         }
         let saving = check(SAVING, "Consul Snapshot Agent Saving Snapshots", *interval + grace(*interval));
-        ServiceDefinition { id: &self.id, name: service, checks: vec![alive, saving], ..Default::default() }
+        let checks = vec![Some(alive), Some(saving)];
+        ServiceDefinition { id: self.id.clone(), name: service.clone(), checks, ..ServiceDefinition::default() }
     }
 
     fn check_id(&self, kind: &str) -> String {

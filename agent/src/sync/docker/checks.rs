@@ -2,9 +2,10 @@
 
 use super::labels::{LabelError, PortLabels};
 use super::objects::State;
-use crate::definition::CheckDefinition;
 use lictor_base::time::parse_duration;
 use lictor_catalog::Status;
+use lictor_client::bodies::Span;
+use lictor_client::bodies::check::CheckDefinition;
 use std::net::SocketAddr;
 
 pub(super) fn container_check_id(instance: &str) -> String {
@@ -123,28 +124,31 @@ impl ServiceCheck {
         !matches!(self.kind, Kind::Ttl(_))
     }
 
-    pub(super) fn definition(&self, target: SocketAddr) -> CheckDefinition<'_> {
+    pub(super) fn definition(&self, target: SocketAddr) -> CheckDefinition {
+        // `of` has validated the durations.
+        let span =
+            |text: Option<&str>| text.and_then(|text| parse_duration(text).ok()).map(Span::from).unwrap_or_default();
         let mut check = CheckDefinition::default();
         match &self.kind {
             Kind::Http { scheme, path, method } => {
-                check.http = Some(format!("{scheme}://{target}{path}"));
-                check.method = method.as_deref();
+                check.http = format!("{scheme}://{target}{path}");
+                check.method = method.clone().unwrap_or_default();
                 // By a redirect, a container could send the agent's request to the host's loopback, and publish the response.
                 check.disable_redirects = true;
             }
-            Kind::Ttl(ttl) => check.ttl = Some(ttl.clone()),
-            Kind::Tcp => check.tcp = Some(target),
+            Kind::Ttl(ttl) => check.ttl = span(Some(ttl)),
+            Kind::Tcp => check.tcp = target.to_string(),
             Kind::Grpc { uses_tls } => {
-                check.grpc = Some(target);
+                check.grpc = target.to_string();
                 check.grpc_use_tls = *uses_tls;
             }
         }
         if self.is_periodic() {
-            check.interval = self.interval.as_deref().or(Some("10s"));
-            check.timeout = self.timeout.as_deref();
+            check.interval = span(self.interval.as_deref().or(Some("10s")));
+            check.timeout = span(self.timeout.as_deref());
             check.tls_skip_verify = self.skips_verification;
         }
-        check.deregister_critical_service_after.clone_from(&self.deregister_after);
+        check.deregister_critical_service_after = span(self.deregister_after.as_deref());
         check
     }
 }

@@ -8,10 +8,11 @@ use super::checks::{Health, container_check_id, service_check_id};
 use super::instances::Instance;
 use super::marks::{AgentState, Origin};
 use super::ownership::{Assignment, Claim, problem};
-use crate::definition::{CheckDefinition, ServiceDefinition};
 use lictor_base::time::Instant;
 use lictor_catalog::Status;
 use lictor_client::ClientError;
+use lictor_client::bodies::check::CheckDefinition;
+use lictor_client::bodies::service::ServiceDefinition;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::rc::Rc;
@@ -19,8 +20,8 @@ use std::time::Duration;
 
 const RETRY_DELAY: Duration = Duration::from_secs(4);
 /// The TTL of a container's check with `-critical-when-stopped`, and without.
-const SHORT_TTL: &str = "30s";
-const ENDLESS_TTL: &str = "87600h";
+const SHORT_TTL: Duration = Duration::from_secs(30);
+const ENDLESS_TTL: Duration = Duration::from_hours(87_600);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(8);
 /// A check's first run usually comes before the program listens. For this time, it is repeated ahead of its interval.
 const STARTUP_PERIOD: Duration = Duration::from_secs(10);
@@ -61,30 +62,33 @@ pub(super) struct Registration {
 }
 
 impl Registration {
-    pub(super) fn body(&self, settings: &Settings) -> ServiceDefinition<'_> {
+    pub(super) fn body(&self, settings: &Settings) -> ServiceDefinition {
         let Instance { id, name, port, tags, meta, check, .. } = &*self.instance;
         let ttl = if settings.critical_when_stopped { SHORT_TTL } else { ENDLESS_TTL };
-        let state =
-            CheckDefinition::with_ttl(container_check_id(id), "Container", ttl.to_owned(), self.health.status());
-        let mut checks = vec![CheckDefinition { notes: serde_json::to_string(&self.origin).ok(), ..state }];
+        let mut checks = vec![Some(CheckDefinition {
+            check_id: container_check_id(id),
+            name: "Container".to_owned(),
+            notes: serde_json::to_string(&self.origin).unwrap_or_default(),
+            ttl: ttl.into(),
+            status: self.health.status().as_str().to_owned(),
+            ..CheckDefinition::default()
+        })];
         if let Some(check) = check {
             let target = self.target.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
             let definition = check.definition((target, *port).into());
-            checks.push(CheckDefinition {
-                id: service_check_id(id),
-                status: self.status.map(Status::as_str),
-                ..definition
-            });
+            let status = self.status.map_or("", Status::as_str).to_owned();
+            checks.push(Some(CheckDefinition { check_id: service_check_id(id), status, ..definition }));
         }
 
         ServiceDefinition {
-            id,
-            name,
+            id: id.clone(),
+            name: name.clone(),
             address: self.instance.address_text(),
             port: *port,
-            tags,
-            meta: Some(meta),
+            tags: tags.clone(),
+            meta: meta.clone(),
             checks,
+            ..ServiceDefinition::default()
         }
     }
 }

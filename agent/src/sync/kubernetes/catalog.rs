@@ -5,6 +5,7 @@ use super::cluster::ClusterId;
 use super::instances::SOURCE;
 use super::mirror::{CHECK_TYPE, Row, on_check};
 use lictor_catalog::Status;
+use lictor_client::bodies::catalog::{CheckGiven, Probe, ProbeExtra};
 use lictor_client::rows::{Check, NodeServices, TxnOutcome, nullable};
 use lictor_client::{Agent, ClientError, Request};
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -109,11 +110,17 @@ impl<A: Agent> Catalog<'_, A> {
 
         let is_wanted = self.settings.critical_when_stopped;
         if own_passes != is_wanted.then_some(true) {
-            let check = json!({
-                "Node": self.settings.node, "CheckID": SESSION_CHECK, "Name": "Kubernetes sync", "Status": "passing",
-                "Type": "session", "Definition": {"SessionName": SESSION_NAME},
-            });
-            self.write_one(on_check(if is_wanted { "set" } else { "delete" }, &check)).await?;
+            let extra = ProbeExtra { session_name: SESSION_NAME.to_owned(), ..ProbeExtra::default() };
+            let check = CheckGiven {
+                node: self.settings.node.clone(),
+                check_id: SESSION_CHECK.to_owned(),
+                name: "Kubernetes sync".to_owned(),
+                status: "passing".to_owned(),
+                r#type: "session".to_owned(),
+                definition: Some(Probe { extra, ..Probe::default() }),
+                ..CheckGiven::default()
+            };
+            self.write_one(on_check(if is_wanted { "set" } else { "delete" }, check)).await?;
         }
         Ok((rows, is_filtered))
     }

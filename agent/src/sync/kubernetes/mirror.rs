@@ -3,6 +3,8 @@
 use super::annotations::AnnotationError;
 use super::instances::{Instance, Registration, ServiceError, Skip};
 use super::names::DefaultNames;
+use lictor_client::bodies::catalog::CheckGiven;
+use lictor_client::bodies::txn::{CheckOperation, Operation};
 use lictor_cloud::k8s::Key;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -206,20 +208,27 @@ impl Mirror {
         let is_new = stored.is_none_or(|stored| stored.digest != row.digest);
 
         let mut operations = Vec::from_iter(is_new.then(|| self.on_service("set", &json!(registration))));
+        let check_with_id =
+            |id: &str| CheckGiven { node: self.node.clone(), check_id: id.to_owned(), ..CheckGiven::default() };
         let stored = stored.map_or(&[][..], |stored| &stored.checks);
         for (check, _) in stored.iter().filter(|old| !row.checks.iter().any(|new| new.0 == old.0)) {
-            operations.push(on_check("delete", &json!({"Node": self.node, "CheckID": check})));
+            operations.push(on_check("delete", check_with_id(check)));
         }
         for (check, passes) in row.checks.iter().filter(|new| is_new || !stored.contains(new)) {
             let (status, output) = match passes {
                 true => ("passing", "Kubernetes health checks passing"),
                 false => ("critical", registration.failure()),
             };
-            let check = json!({
-                "Node": self.node, "CheckID": check, "Name": "Kubernetes Readiness Check", "Type": CHECK_TYPE,
-                "ServiceID": registration.id, "ServiceName": registration.service, "Status": status, "Output": output,
-            });
-            operations.push(on_check("set", &check));
+            let check = CheckGiven {
+                name: "Kubernetes Readiness Check".to_owned(),
+                r#type: CHECK_TYPE.to_owned(),
+                service_id: registration.id.clone(),
+                service_name: registration.service.clone(),
+                status: status.to_owned(),
+                output: output.to_owned(),
+                ..check_with_id(check)
+            };
+            operations.push(on_check("set", check));
         }
 
         (!operations.is_empty()).then(|| Change { id: id.clone(), owner: owner.clone(), result: Some(row), operations })
@@ -246,8 +255,9 @@ impl Mirror {
     }
 }
 
-pub(super) fn on_check(verb: &str, check: &Value) -> String {
-    json!({"Check": {"Verb": verb, "Check": check}}).to_string()
+pub(super) fn on_check(verb: &str, check: CheckGiven) -> String {
+    let check = Some(CheckOperation { verb: verb.to_owned(), check: Some(check) });
+    json!(Operation { check, ..Operation::default() }).to_string()
 }
 
 /// A row of consul-k8s may be of any Service in its namespace.

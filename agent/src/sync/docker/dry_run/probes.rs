@@ -72,7 +72,8 @@ async fn probe(
         return unreachable(cause(&error));
     }
 
-    let status = http_status(&check.definition(target).http?).await.ok()?;
+    let url = Some(check.definition(target).http).filter(|url| !url.is_empty())?;
+    let status = http_status(&url).await.ok()?;
     status.is_redirection().then(|| {
         format!("the path of its check at {target} redirects ({status}), which is a failure; name the final path")
     })

@@ -1,7 +1,8 @@
 use super::super::checks::Health;
 use super::super::objects::signal_number;
 use super::*;
-use serde_json::{Value, json};
+use lictor_base::json::Object;
+use serde_json::json;
 
 /// Compares the instances, and the beginnings of the errors, for both engines.
 #[track_caller]
@@ -189,13 +190,9 @@ fn check_keys_become_definitions_that_the_agent_accepts() {
         let labels: String = keys.split(' ').map(|key| format!("SERVICE_CHECK_{key} ")).collect();
         let container = container("docker", "healthy", &labels);
         let check = container.instances[0].check.as_ref().unwrap();
-        let mut definition = json!(check.definition("[fd00::1]:1".parse().unwrap()));
+        let definition = check.definition("[fd00::1]:1".parse().unwrap());
         lictor_local::ServiceSpec::parse(&json!({"Name": "web", "Check": definition})).unwrap();
-        definition
-            .as_object_mut()
-            .unwrap()
-            .retain(|_, value| !matches!(value, Value::Null | Value::Bool(false)) && value != "");
-        assert_eq!(definition, expected);
+        assert_eq!(definition, Object::decode(&expected).unwrap());
     }
     for (labels, has_check) in [("", false), ("SERVICE_CHECK_HTTP=/", false), ("SERVICE_CHECK_TTL=9s", true)] {
         let udp = container("docker", "ports", &format!("SERVICE_53_NAME=dns {labels}"));
