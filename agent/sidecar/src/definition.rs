@@ -4,6 +4,7 @@ use crate::os;
 use crate::settings::UpstreamSpec;
 use lictor_base::json::same;
 use lictor_base::time::format_duration;
+use lictor_client::bodies::check::CheckDefinition;
 use lictor_local::ServiceSpec;
 use lictor_local::checks::SpecError;
 use serde_json::{Map, Value, json};
@@ -16,9 +17,9 @@ pub(crate) const SLOW_START_KEY: &str = "lictor-slow-start";
 /// The key of `Meta` in which an instance publishes the port of its sidecar's metrics.
 const METRICS_PORT_KEY: &str = "lictor-metrics-port";
 /// The instance fails this long after the sidecar's last heartbeat.
-const HEARTBEAT_TTL: &str = "6s";
+const HEARTBEAT_TTL: Duration = Duration::from_secs(6);
 /// The agent removes it this much later. Agents accept no shorter time.
-const REMOVAL_DELAY: &str = "1m";
+const REMOVAL_DELAY: Duration = Duration::from_mins(1);
 /// The notes of the heartbeat check. They are unique to this process, which distinguishes its registration from that of
 /// a successor with the same id.
 pub(crate) static HEARTBEAT_NOTES: LazyLock<String> = LazyLock::new(|| {
@@ -28,7 +29,7 @@ pub(crate) static HEARTBEAT_NOTES: LazyLock<String> = LazyLock::new(|| {
     )
 });
 const LOCAL_CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
-const CHECK_TIMEOUT: &str = "5s";
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 const MYSQL_PORT: u16 = 3306;
 
 /// Fields that replace or extend those of a service file.
@@ -56,7 +57,7 @@ impl ServiceOptions {
     ///
     /// # Errors
     /// When a URL describes no check.
-    pub fn check_definitions(&self) -> Result<Vec<Value>, DefinitionError> {
+    pub fn check_definitions(&self) -> Result<Vec<CheckDefinition>, DefinitionError> {
         self.checks.iter().filter(|url| *url != "none").map(|url| check(url, self.check_interval)).collect()
     }
 }
@@ -122,7 +123,7 @@ impl Definition {
             fields.add_proxy(connect, &id);
         }
         for check in options.check_definitions()? {
-            fields.push("Checks", check);
+            fields.push("Checks", json!(check));
         }
         let has_default_check = options.checks.is_empty() && service.port != 0 && fields.parse()?.checks.is_empty();
         let checks_node_address = has_default_check && address.is_none() && options.connect.is_none();
@@ -133,7 +134,7 @@ impl Definition {
                 Ok(_) => format!("{scheme}://[{host}]:{}", service.port),
                 Err(_) => format!("{scheme}://{host}:{}", service.port),
             };
-            fields.push("Checks", check(&url, options.check_interval)?);
+            fields.push("Checks", json!(check(&url, options.check_interval)?));
         }
         let heartbeat = format!("sidecar:{id}");
         fields.add_heartbeat(&heartbeat)?;
@@ -152,9 +153,14 @@ impl Definition {
     pub(crate) fn waiting_body(&self) -> Value {
         let mut fields = Fields::of(Some(self.body.clone()));
         fields.take("Check");
-        let notes = "Fails until lictor sidecar has started the program.";
-        let start = json!({"CheckID": format!("sidecar-start:{}", self.id), "Name": "Program start", "Notes": notes, "TTL": HEARTBEAT_TTL});
-        fields.set("Checks", [start, heartbeat_check(&self.heartbeat)]);
+        let start = CheckDefinition {
+            check_id: format!("sidecar-start:{}", self.id),
+            name: "Program start".to_owned(),
+            notes: "Fails until lictor sidecar has started the program.".to_owned(),
+            ttl: HEARTBEAT_TTL.into(),
+            ..CheckDefinition::default()
+        };
+        fields.set("Checks", json!([start, heartbeat_check(&self.heartbeat)]));
         fields.0.into()
     }
 
@@ -189,14 +195,15 @@ pub(crate) fn with_proxy_port(mut body: Value, port: Option<u16>) -> Value {
     body
 }
 
-fn heartbeat_check(id: &str) -> Value {
-    json!({
-        "CheckID": id,
-        "Name": "Sidecar heartbeat",
-        "Notes": *HEARTBEAT_NOTES,
-        "TTL": HEARTBEAT_TTL,
-        "DeregisterCriticalServiceAfter": REMOVAL_DELAY,
-    })
+fn heartbeat_check(id: &str) -> CheckDefinition {
+    CheckDefinition {
+        check_id: id.to_owned(),
+        name: "Sidecar heartbeat".to_owned(),
+        notes: HEARTBEAT_NOTES.clone(),
+        ttl: HEARTBEAT_TTL.into(),
+        deregister_critical_service_after: REMOVAL_DELAY.into(),
+        ..CheckDefinition::default()
+    }
 }
 
 fn default_id(name: &str, host: &str, port: u16) -> String {
@@ -205,16 +212,20 @@ fn default_id(name: &str, host: &str, port: u16) -> String {
     format!("{name}-{host}-{suffix}")
 }
 
-fn check(url: &str, interval: Duration) -> Result<Value, DefinitionError> {
+fn check(url: &str, interval: Duration) -> Result<CheckDefinition, DefinitionError> {
     let has_port = |target: &str| target.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-    let (kind, target) = match url.split_once("://") {
-        Some(("http" | "https", rest)) if !rest.is_empty() && url.parse::<http::Uri>().is_ok() => ("HTTP", url),
-        Some(("tcp", target)) if has_port(target) => ("TCP", target),
-        Some(("postgres" | "postgresql" | "redis" | "rediss" | "mysql" | "mariadb", _)) => ("TCP", url),
-        Some(("grpc", target)) if target.split('/').next().is_some_and(has_port) => ("GRPC", target),
+    let mut check =
+        CheckDefinition { interval: interval.into(), timeout: CHECK_TIMEOUT.into(), ..CheckDefinition::default() };
+    match url.split_once("://") {
+        Some(("http" | "https", rest)) if !rest.is_empty() && url.parse::<http::Uri>().is_ok() => {
+            check.http = url.into()
+        }
+        Some(("tcp", target)) if has_port(target) => check.tcp = target.into(),
+        Some(("postgres" | "postgresql" | "redis" | "rediss" | "mysql" | "mariadb", _)) => check.tcp = url.into(),
+        Some(("grpc", target)) if target.split('/').next().is_some_and(has_port) => check.grpc = target.into(),
         _ => return Err(DefinitionError::Check(lictor_base::redact::url(url))),
-    };
-    Ok(json!({kind: target, "Interval": format_duration(interval), "Timeout": CHECK_TIMEOUT}))
+    }
+    Ok(check)
 }
 
 /// A JSON object whose keys match regardless of case and underscores.
@@ -308,7 +319,9 @@ impl Fields {
             sidecar.set("Port", port);
         }
         // It replaces the default TCP check, which takes 10 s to pass. The heartbeat covers the listener.
-        sidecar.push("Checks", json!({"Name": format!("Connect Sidecar Aliasing {id}"), "AliasService": id}));
+        let name = format!("Connect Sidecar Aliasing {id}");
+        let alias = CheckDefinition { name, alias_service: id.to_owned(), ..CheckDefinition::default() };
+        sidecar.push("Checks", json!(alias));
 
         connect.set("SidecarService", sidecar.0);
         self.set("Connect", connect.0);
@@ -324,7 +337,7 @@ impl Fields {
             check.set("CheckID", only.id.as_str());
             self.push("Checks", check.0.into());
         }
-        self.push("Checks", heartbeat_check(id));
+        self.push("Checks", json!(heartbeat_check(id)));
         self.parse().map(drop)
     }
 }

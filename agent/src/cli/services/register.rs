@@ -1,12 +1,13 @@
 //! `services register`: from files, or from flags.
 
-use crate::cli::args::{flag_values, selector, text, texts};
+use crate::cli::args::{flag_value, flag_values, selector, text, texts};
 use crate::cli::client;
 use crate::cli::sidecar::{Flags, check_flags};
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command, value_parser};
 use lictor_client::Request;
-use serde_json::{Map, Value, json};
+use lictor_client::bodies::service::{AddressGiven, ServiceDefinition};
+use serde_json::json;
 use std::path::PathBuf;
 
 pub(crate) fn arguments(command: Command) -> Command {
@@ -43,7 +44,15 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             return Err(CommandError::usage("Service registration requires at least one file, or -name; see -help"));
         }
         (false, true) => return Err(CommandError::usage("Give files or flags, not both")),
-        (true, true) => (vec![("the flags".to_owned(), from_flags(matches)?)], String::new()),
+        (true, true) => {
+            let definition = from_flags(matches)?;
+            if let Some(node) = matches.get_one::<String>("node") {
+                let line = registered(&definition.name);
+                super::external::register(&environment.client(matches)?, node, definition)?;
+                return Ok(Output::text(line));
+            }
+            (vec![("the flags".to_owned(), json!(definition))], String::new())
+        }
         // All of them are checked before the first is sent.
         (false, false) => super::read(&paths)?,
     };
@@ -52,64 +61,51 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let mut lines = String::new();
     for (file, definition) in &definitions {
         let name = super::text(definition, "name").unwrap_or_default();
-        if let Some(node) = matches.get_one::<String>("node") {
-            super::external::register(&client, node, definition.clone())?;
-        } else {
-            client
-                .send_ok(Request::put("/v1/agent/service/register").json(&definition))
-                .map_err(CommandError::context(format!("Error registering service {name:?} of {file}")))?;
-        }
-        lines.push_str(&format!("Registered service: {}\n", crate::cli::table::printable(&name)));
+        client
+            .send_ok(Request::put("/v1/agent/service/register").json(&definition))
+            .map_err(CommandError::context(format!("Error registering service {name:?} of {file}")))?;
+        lines.push_str(&registered(&name));
     }
     Ok(Output { stderr, ..Output::text(lines) })
 }
 
-fn from_flags(matches: &ArgMatches) -> Result<Value, CommandError> {
-    let mut definition = Map::new();
-    let texts = [("name", "Name"), ("id", "ID"), ("address", "Address"), ("kind", "Kind"), ("socket", "SocketPath")];
-    for (flag, key) in texts {
-        if let Some(value) = matches.get_one::<String>(flag) {
-            definition.insert(key.to_owned(), value.as_str().into());
-        }
-    }
-    if let Some(port) = matches.get_one::<u16>("port") {
-        definition.insert("Port".to_owned(), (*port).into());
-    }
-    let tags = flag_values(matches, "tag");
-    if !tags.is_empty() {
-        definition.insert("Tags".to_owned(), json!(tags));
-    }
+/// The line that reports a registration.
+fn registered(name: &str) -> String {
+    format!("Registered service: {}\n", crate::cli::table::printable(name))
+}
+
+fn from_flags(matches: &ArgMatches) -> Result<ServiceDefinition, CommandError> {
+    let given = |flag| flag_value(matches, flag).unwrap_or_default();
+    let mut definition = ServiceDefinition {
+        name: given("name"),
+        id: given("id"),
+        address: given("address"),
+        kind: given("kind"),
+        socket_path: given("socket"),
+        port: matches.get_one("port").copied().unwrap_or_default(),
+        tags: flag_values(matches, "tag"),
+        ..ServiceDefinition::default()
+    };
 
     let bad = |flag: &str, value: &str, form: &str| CommandError::Usage(format!("-{flag}={value}: write {form}"));
-    let mut meta = Map::new();
     for pair in &flag_values(matches, "meta") {
         let (key, value) = pair.split_once('=').ok_or_else(|| bad("meta", pair, "key=value"))?;
-        meta.insert(key.to_owned(), value.into());
-    }
-    if !meta.is_empty() {
-        definition.insert("Meta".to_owned(), meta.into());
+        definition.meta.insert(key.to_owned(), value.into());
     }
 
-    let mut tagged = Map::new();
     for pair in &flag_values(matches, "tagged-address") {
         let wrong = || bad("tagged-address", pair, "tag=address:port");
         let (tag, address) = pair.split_once('=').ok_or_else(wrong)?;
         let (address, port) = address.rsplit_once(':').ok_or_else(wrong)?;
         let port: u16 = port.parse().map_err(|_not_a_port| wrong())?;
         let address = address.trim_start_matches('[').trim_end_matches(']');
-        tagged.insert(tag.to_owned(), json!({"Address": address, "Port": port}));
-    }
-    if !tagged.is_empty() {
-        definition.insert("TaggedAddresses".to_owned(), tagged.into());
+        definition.tagged_addresses.insert(tag.to_owned(), AddressGiven { address: address.to_owned(), port });
     }
 
     // The sidecar's variables describe the sidecar's own service.
     let options = Flags { matches, env: |_| None }.check_options()?;
-    let checks = options.check_definitions().map_err(CommandError::usage)?;
-    if !checks.is_empty() {
-        definition.insert("Checks".to_owned(), checks.into());
-    }
-    Ok(Value::Object(definition))
+    definition.checks = options.check_definitions().map_err(CommandError::usage)?.into_iter().map(Some).collect();
+    Ok(definition)
 }
 
 #[cfg(test)]
@@ -123,7 +119,7 @@ mod tests {
             arguments(Command::new("register")).no_binary_name(true).try_get_matches_from(argv).expect("flags");
         let expected = json!({"Name": "web", "Port": 80, "Tags": ["a", "b"], "Meta": {"k": "v=w"},
                               "TaggedAddresses": {"lan": {"Address": "::1", "Port": 8080}}});
-        assert_eq!(from_flags(&matches).expect("a definition"), expected);
+        assert_eq!(json!(from_flags(&matches).expect("a definition")), expected);
         let matches =
             arguments(Command::new("register")).no_binary_name(true).try_get_matches_from(["--meta=k"]).expect("flags");
         assert_eq!(from_flags(&matches).expect_err("bad").to_string(), "-meta=k: write key=value");
