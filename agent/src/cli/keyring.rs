@@ -10,11 +10,11 @@ use super::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_api::http::wan::MISSING;
 use lictor_client::Request;
+use lictor_client::bodies::operator::GossipKey;
 use lictor_config::flags::switch;
 use reqwest::Method;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
 const PATH: &str = "/v1/operator/keyring";
@@ -93,7 +93,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
 }
 
 fn change(client: &Client, method: Method, key: &str) -> Result<(), ClientError> {
-    client.send_ok(Request::new(method, PATH).json(&json!({ "Key": key }))).map(drop)
+    client.send_ok(Request::new(method, PATH).json(&GossipKey { key: key.to_owned() })).map(drop)
 }
 
 /// Each step begins with the members' keys, so it does not matter where an earlier attempt has ended.

@@ -7,9 +7,10 @@ use super::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_base::cause::cause;
 use lictor_client::Request;
+use lictor_client::bodies::acl::LoginRequest;
 use lictor_config::encoding::read_text;
 use lictor_runtime::storage::datadir;
-use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 pub(crate) fn arguments(command: Command) -> Command {
@@ -25,17 +26,17 @@ pub(crate) fn arguments(command: Command) -> Command {
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let method = required(matches, "method")?;
     let sink = required(matches, "token-sink-file")?;
-    let mut meta = Map::new();
+    let mut meta = BTreeMap::new();
     for pair in flag_values(matches, "meta") {
         let Some((key, value)) = pair.split_once('=') else {
             return Err(CommandError::Usage(format!("-meta={pair}: write key=value")));
         };
-        meta.insert(key.to_owned(), Value::from(value));
+        meta.insert(key.to_owned(), value.to_owned());
     }
     let path = required(matches, "bearer-token-file")?;
     let proof =
         read_text(Path::new(&path)).map_err(|error| CommandError::Usage(format!("open {path}: {}", cause(&error))))?;
-    let body = json!({ "AuthMethod": method, "BearerToken": proof.trim(), "Meta": meta });
+    let body = LoginRequest { auth_method: method, bearer_token: proof.trim().to_owned(), meta };
     let token: Token = acl::send(&environment.client(matches)?, reqwest::Method::POST, "/v1/acl/login", &body)
         .map_err(CommandError::context("Error logging in"))?;
     datadir::replace_via(Path::new(&sink), Path::new(&format!("{sink}.new")), token.secret.as_bytes())

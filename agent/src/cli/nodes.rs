@@ -3,8 +3,8 @@
 use super::client::{self, Client, ClientError};
 use lictor_catalog::Status;
 use lictor_catalog::model::{NO_GOSSIP_META, SERF_HEALTH};
+use lictor_client::bodies::catalog::Deregistration;
 use lictor_client::{Request, rows};
-use serde_json::json;
 use std::collections::BTreeSet;
 
 /// The visible nodes whose agents have `disable_gossip`, in lower case.
@@ -34,5 +34,6 @@ pub(super) fn agent_status(client: &Client, node: &str) -> Result<Option<Status>
 }
 
 pub(super) fn deregister(client: &Client, node: &str) -> Result<(), ClientError> {
-    client.send_ok(Request::put("/v1/catalog/deregister").json(&json!({"Node": node}))).map(drop)
+    let body = Deregistration { node: node.to_owned(), ..Deregistration::default() };
+    client.send_ok(Request::put("/v1/catalog/deregister").json(&body)).map(drop)
 }

@@ -4,7 +4,8 @@ use crate::cli::client;
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use lictor_client::Request;
-use serde_json::{Value, json};
+use lictor_client::bodies::acl::AgentTokenGiven;
+use serde_json::Value;
 
 const KINDS: [&str; 6] =
     ["agent", "agent_recovery", "config_file_service_registration", "default", "dns", "replication"];
@@ -38,7 +39,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
 
     let client = environment.client(matches)?;
     client
-        .send_ok(Request::put(&format!("/v1/agent/token/{path}")).json(&json!({ "Token": secret })))
+        .send_ok(Request::put(&format!("/v1/agent/token/{path}")).json(&AgentTokenGiven { token: secret.clone() }))
         .map_err(CommandError::context(format!("Failed to set ACL token {kind:?}")))?;
 
     let output = Output::line(format_args!("ACL token {kind:?} set successfully"));

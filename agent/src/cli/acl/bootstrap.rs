@@ -7,7 +7,7 @@ use crate::cli::client;
 use crate::cli::data;
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
-use serde_json::json;
+use lictor_client::bodies::acl::BootstrapRequest;
 
 pub(crate) fn arguments(command: Command) -> Command {
     let file =
@@ -18,11 +18,11 @@ pub(crate) fn arguments(command: Command) -> Command {
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let show = Printer::read(matches)?;
     let body = match matches.get_one::<String>("file") {
-        None => json!({}),
+        None => BootstrapRequest::default(),
         Some(path) => {
             let secret = data::text_in_file(path)
                 .map_err(|error| CommandError::Usage(format!("Error reading provided token: {error}")))?;
-            json!({ "BootstrapSecret": secret.trim() })
+            BootstrapRequest { bootstrap_secret: secret.trim().to_owned() }
         }
     };
     let stored: Token = put(&environment.client(matches)?, "/v1/acl/bootstrap", &body, "Failed ACL bootstrapping")?;

@@ -7,7 +7,7 @@ use crate::cli::client::{self, escape};
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -86,7 +86,7 @@ pub(crate) fn preview(matches: &ArgMatches, environment: &Environment) -> Result
         return Err(CommandError::usage(text));
     };
     let path = format!("/v1/acl/templated-policy/preview/{}", escape(&template.template_name));
-    let body = json!({ "Name": template.template_variables.as_ref().map_or("", |variables| &variables.name) });
+    let body = template.template_variables.clone().unwrap_or_default();
     let policy: Policy = send(&environment.client(matches)?, reqwest::Method::POST, &path, &body)
         .map_err(CommandError::context("Failed to generate the templated policy preview"))?;
     Ok(show.output(&policy))

@@ -2,11 +2,11 @@
 
 use crate::cli::client::Client;
 use crate::cli::table::printable;
+use lictor_client::bodies::txn::{self, KeyOperation};
 use lictor_client::rows::{Pair, TxnOutcome};
 use lictor_client::{ClientError, Request};
 use lictor_config::encoding::base64;
 use serde::Deserialize;
-use serde_json::{Value, json};
 
 /// Maximum number of keys in one batch: the limit of a transaction on any agent.
 pub(crate) const BATCH_KEYS: usize = 64;
@@ -37,14 +37,24 @@ impl Operation<'_> {
         self.key.len() + decoded_len(self.value)
     }
 
-    fn to_json(self) -> Value {
+    fn body(self) -> txn::Operation {
         let (verb, index) = match self.verb {
             Verb::Set => ("set", 0),
             Verb::Cas(index) => ("cas", index),
             Verb::DeleteCas(index) => ("delete-cas", index),
         };
-        json!({"KV": {"Verb": verb, "Key": self.key, "Flags": self.flags, "Value": self.value, "Index": index}})
+        on_key(
+            verb,
+            self.key,
+            KeyOperation { flags: self.flags, value: self.value.to_owned(), index, ..KeyOperation::default() },
+        )
     }
+}
+
+/// An operation of a transaction, with the other fields of `rest`.
+fn on_key(verb: &str, key: &str, rest: KeyOperation) -> txn::Operation {
+    let kv = Some(KeyOperation { verb: verb.to_owned(), key: key.to_owned(), ..rest });
+    txn::Operation { kv, ..txn::Operation::default() }
 }
 
 /// The number of bytes that a text in base64 stands for.
@@ -84,14 +94,14 @@ pub(crate) fn write(client: &Client, batch: &[Operation<'_>]) -> Result<(), Batc
         return write_alone(client, operation).map_err(|cause| of_key(operation, cause));
     }
 
-    let body = Value::from_iter(batch.iter().map(|operation| operation.to_json()));
+    let body = Vec::from_iter(batch.iter().map(|operation| operation.body()));
     client.send_ok(Request::put("/v1/txn").json(&body)).map(drop).map_err(|cause| transaction_error(batch, cause))
 }
 
 /// The present state of the keys in a batch. One that does not exist has the index 0.
 pub(crate) fn read(client: &Client, batch: &[Operation<'_>]) -> Result<Vec<Pair>, BatchError> {
     let body =
-        Value::from_iter(batch.iter().map(|operation| json!({"KV": {"Verb": "get-or-empty", "Key": operation.key}})));
+        Vec::from_iter(batch.iter().map(|operation| on_key("get-or-empty", operation.key, KeyOperation::default())));
     let response = client.send_ok(Request::put("/v1/txn").query("consistent", "").json(&body));
     let Lookups { results } =
         response.and_then(|response| response.json()).map_err(|cause| transaction_error(batch, cause))?;

@@ -3,10 +3,12 @@
 use crate::cli::client::Client;
 use crate::cli::verb::CommandError;
 use lictor_client::Request;
+use lictor_client::bodies::acl::{Link, PolicyDefinition, TokenDefinition};
 use lictor_client::rows::Member;
 use lictor_dispatch::authorize::REPLICATION_TOKEN;
 use lictor_gossip::MemberStatus;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::Value;
 use std::net::SocketAddr;
 
 const POLICY: &str = "datacenter-replication";
@@ -51,7 +53,8 @@ pub(super) fn restore_access(client: &Client, secondary: &str, secret: &str) -> 
     if has_rules || !is_refused(client, secondary)? {
         return Ok(false);
     }
-    let token = json!({"Description": description(secondary), "SecretID": secret, "Policies": [{"ID": replication_policy(client)?}]});
+    let token =
+        TokenDefinition { secret: secret.to_owned(), ..token_definition(secondary, &replication_policy(client)?) };
     create(
         client,
         &existing.map_or_else(|| "token".to_owned(), |old| format!("token/{}", text(&old["AccessorID"]))),
@@ -75,8 +78,10 @@ fn is_refused(client: &Client, secondary: &str) -> Result<bool, CommandError> {
     Ok(false)
 }
 
-fn description(secondary: &str) -> String {
-    format!("{REPLICATION_TOKEN}{secondary}")
+/// The replication token of a secondary. `policy` is the ID of the replication policy.
+fn token_definition(secondary: &str, policy: &str) -> TokenDefinition {
+    let policies = vec![Link { id: policy.to_owned(), ..Link::default() }];
+    TokenDefinition { description: format!("{REPLICATION_TOKEN}{secondary}"), policies, ..TokenDefinition::default() }
 }
 
 fn wan_addresses(client: &Client, primary: &str, secondary: &str) -> Result<Vec<SocketAddr>, CommandError> {
@@ -122,8 +127,12 @@ fn replication_policy(client: &Client) -> Result<String, CommandError> {
     let policy = match existing.map_err(CommandError::context("Error reading the replication policy"))? {
         Some(policy) => policy,
         None => {
-            let description = "Lets secondary datacenters copy this one";
-            let policy = json!({"Name": POLICY, "Description": description, "Rules": RULES});
+            let policy = PolicyDefinition {
+                name: POLICY.to_owned(),
+                description: "Lets secondary datacenters copy this one".to_owned(),
+                rules: RULES.to_owned(),
+                ..PolicyDefinition::default()
+            };
             create(client, "policy", &policy)?
         }
     };
@@ -135,14 +144,14 @@ fn replication_policy(client: &Client) -> Result<String, CommandError> {
 
 /// The token's secret. An earlier attempt may have created it.
 fn replication_token(client: &Client, policy: &str, secondary: &str) -> Result<String, CommandError> {
-    let description = description(secondary);
+    let definition = token_definition(secondary, policy);
     let tokens = client.get::<Vec<Value>>("/v1/acl/tokens", &[("policy", policy.to_owned())]);
     let tokens = tokens.map_err(CommandError::context("Error listing tokens"))?;
-    let token = match tokens.iter().find(|token| token["Description"] == description.as_str()) {
+    let token = match tokens.iter().find(|token| token["Description"] == definition.description) {
         Some(token) => client
             .get(&format!("/v1/acl/token/{}", text(&token["AccessorID"])), &[])
             .map_err(CommandError::context("Error reading the replication token"))?,
-        None => create(client, "token", &json!({"Description": description, "Policies": [{"ID": policy}]}))?,
+        None => create(client, "token", &definition)?,
     };
     let secret = text(&token["SecretID"]);
     if secret.parse::<uuid::Uuid>().is_err() {
@@ -151,7 +160,7 @@ fn replication_token(client: &Client, policy: &str, secondary: &str) -> Result<S
     Ok(secret)
 }
 
-fn create(client: &Client, kind: &str, row: &Value) -> Result<Value, CommandError> {
+fn create(client: &Client, kind: &str, row: &impl Serialize) -> Result<Value, CommandError> {
     let created = client.send_ok(Request::put(&format!("/v1/acl/{kind}")).json(row));
     created
         .and_then(|response| response.json())
