@@ -119,7 +119,7 @@ impl<'a, A: Agent> Registration<'a, A> {
             alive.deregister_critical_service_after = (*deregister_after).into();
         }
         let saving = check(SAVING, "Consul Snapshot Agent Saving Snapshots", *interval + grace(*interval));
-        let checks = vec![Some(alive), Some(saving)];
+        let checks = vec![Some(alive.into()), Some(saving.into())];
         ServiceDefinition { id: self.id.clone(), name: service.clone(), checks, ..ServiceDefinition::default() }
     }
 

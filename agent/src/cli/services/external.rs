@@ -32,8 +32,8 @@ pub(super) fn register(client: &Client, node: &str, service: ServiceDefinition) 
 }
 
 /// As at an agent, a registration with checks replaces those of the earlier one, which have higher numbers.
-fn remove_replaced_checks(client: &Client, node: &str, checks: &[CheckGiven]) -> Result<(), ClientError> {
-    let Some(CheckGiven { service_id: id, .. }) = checks.first() else { return Ok(()) };
+fn remove_replaced_checks(client: &Client, node: &str, checks: &[Option<Box<CheckGiven>>]) -> Result<(), ClientError> {
+    let Some(id) = checks.iter().flatten().map(|check| &check.service_id).next() else { return Ok(()) };
     let stored: Vec<Check> = client.get(&format!("/v1/health/node/{}", client::escape(node)), &[])?;
     for check in stored.iter().filter(|check| check.service == *id) {
         let number = check.id.strip_prefix(&format!("service:{id}:")).and_then(|number| number.parse::<usize>().ok());
@@ -74,7 +74,7 @@ fn registration(node: &str, exists: bool, definition: ServiceDefinition) -> Regi
             .into_iter()
             .flatten()
             .zip(1..)
-            .map(|(definition, number)| check(instance, number, definition))
+            .map(|(definition, number)| Some(check(instance, number, *definition).into()))
             .collect(),
         service: Some(ServiceGiven {
             service: name,

@@ -104,7 +104,8 @@ fn from_flags(matches: &ArgMatches) -> Result<ServiceDefinition, CommandError> {
 
     // The sidecar's variables describe the sidecar's own service.
     let options = Flags { matches, env: |_| None }.check_options()?;
-    definition.checks = options.check_definitions().map_err(CommandError::usage)?.into_iter().map(Some).collect();
+    let checks = options.check_definitions().map_err(CommandError::usage)?;
+    definition.checks = checks.into_iter().map(|check| Some(check.into())).collect();
     Ok(definition)
 }
 
@@ -122,6 +123,6 @@ mod tests {
         assert_eq!(json!(from_flags(&matches).expect("a definition")), expected);
         let matches =
             arguments(Command::new("register")).no_binary_name(true).try_get_matches_from(["--meta=k"]).expect("flags");
-        assert_eq!(from_flags(&matches).expect_err("bad").to_string(), "-meta=k: write key=value");
+        assert_eq!(from_flags(&matches).err().expect("bad").to_string(), "-meta=k: write key=value");
     }
 }

@@ -5,7 +5,6 @@ use super::instances::{CONTAINER_KEY, convert};
 use super::mirror::Registration;
 use super::objects::{EventDecoder, Inspection, Summary, decode, signal_number};
 use lictor_base::malformed::Verdict;
-use lictor_client::bodies::check::CheckDefinition;
 use lictor_client::escape;
 use reqwest::Url;
 use std::net::Ipv4Addr;
@@ -43,7 +42,8 @@ fn check_instances(settings: &Settings, inspection: &Inspection) {
         let target = Some(Ipv4Addr::new(192, 0, 2, 1).into());
         let registration =
             Registration { instance, target, health: container.health, status: None, origin: Default::default() };
-        if let Some(Some(CheckDefinition { http: url, .. })) = registration.body(settings).checks.get(1)
+        if let Some(Some(check)) = registration.body(settings).checks.get(1)
+            && let url = &check.http
             && !url.is_empty()
         {
             assert!(Url::parse(url).is_ok_and(|url| url.host_str() == Some("192.0.2.1")), "{url}");

@@ -65,19 +65,19 @@ impl Registration {
     pub(super) fn body(&self, settings: &Settings) -> ServiceDefinition {
         let Instance { id, name, port, tags, meta, check, .. } = &*self.instance;
         let ttl = if settings.critical_when_stopped { SHORT_TTL } else { ENDLESS_TTL };
-        let mut checks = vec![Some(CheckDefinition {
+        let mut checks = vec![Some(Box::new(CheckDefinition {
             check_id: container_check_id(id),
             name: "Container".to_owned(),
             notes: serde_json::to_string(&self.origin).unwrap_or_default(),
             ttl: ttl.into(),
             status: self.health.status().as_str().to_owned(),
             ..CheckDefinition::default()
-        })];
+        }))];
         if let Some(check) = check {
             let target = self.target.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
             let definition = check.definition((target, *port).into());
             let status = self.status.map_or("", Status::as_str).to_owned();
-            checks.push(Some(CheckDefinition { check_id: service_check_id(id), status, ..definition }));
+            checks.push(Some(Box::new(CheckDefinition { check_id: service_check_id(id), status, ..definition })));
         }
 
         ServiceDefinition {

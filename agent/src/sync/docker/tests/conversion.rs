@@ -192,7 +192,8 @@ fn check_keys_become_definitions_that_the_agent_accepts() {
         let check = container.instances[0].check.as_ref().unwrap();
         let definition = check.definition("[fd00::1]:1".parse().unwrap());
         lictor_local::ServiceSpec::parse(&json!({"Name": "web", "Check": definition})).unwrap();
-        assert_eq!(definition, Object::decode(&expected).unwrap());
+        let expected: lictor_client::bodies::check::CheckDefinition = Object::decode(&expected).unwrap();
+        assert_eq!(json!(definition), json!(expected));
     }
     for (labels, has_check) in [("", false), ("SERVICE_CHECK_HTTP=/", false), ("SERVICE_CHECK_TTL=9s", true)] {
         let udp = container("docker", "ports", &format!("SERVICE_53_NAME=dns {labels}"));
