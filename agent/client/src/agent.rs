@@ -6,16 +6,16 @@ use lictor_base::time::Instant;
 use std::pin::pin;
 use std::time::Duration;
 
-/// What a transport must allow each request: longer than an agent holds one while there is no leader, and than a leave.
+/// The timeout that a transport must give each request. It exceeds an agent's wait for a leader, and a graceful leave.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The HTTP API, with the client's token.
+/// A transport to an agent's HTTP API that adds the client's token, together with a clock.
 pub trait Agent {
-    /// Any status is a response; the error says why there is none. Dropping the future cancels the request.
+    /// Sends a request. Any status is `Ok`; an error means no response. Dropping the future cancels the request.
     fn send(&self, request: Request) -> impl Future<Output = Result<Response, ClientError>>;
 
-    /// As [`Self::send`], for a request that may arrive twice. A 404 on a new connection may come from another agent,
-    /// so all other requests then move to new connections too.
+    /// Like [`Self::send`], but on a new connection, and the request may arrive twice. After a 404, which may mean that
+    /// another agent now has the address, all other requests move to new connections too.
     fn send_on_new_connection(&self, request: Request) -> impl Future<Output = Result<Response, ClientError>> {
         self.send(request)
     }
@@ -24,7 +24,7 @@ pub trait Agent {
 
     fn sleep(&self, span: Duration) -> impl Future<Output = ()>;
 
-    /// Rises whenever requests get another token.
+    /// A counter that increases whenever the client's token changes.
     fn token_version(&self) -> u64 {
         0
     }
@@ -62,7 +62,7 @@ impl<A: Agent> Agent for &A {
     }
 }
 
-/// The output that is ready first, with a preference for `first`.
+/// Runs both futures, and returns the output of the one that finishes first. `first` wins a tie.
 pub async fn race<T>(first: impl Future<Output = T>, second: impl Future<Output = T>) -> T {
     select(pin!(first), pin!(second)).await.factor_first().0
 }

@@ -11,7 +11,7 @@ pub async fn knows_leader(agent: &impl Agent) -> bool {
     response.and_then(|response| response.success()?.json::<String>()).is_ok_and(|leader| !leader.is_empty())
 }
 
-/// Whether the token has this access to each resource, which is a kind and a name.
+/// Asks the agent whether the token has `access` to each resource, given as a pair of kind and name.
 pub async fn authorize(agent: &impl Agent, access: &str, resources: &[(&str, &str)]) -> Result<Vec<bool>, ClientError> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]

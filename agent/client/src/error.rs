@@ -19,7 +19,7 @@ pub enum ClientError {
     Untrusted {
         address: String,
         reason: String,
-        /// Another CA or server name in the client's options could verify it.
+        /// Whether a different CA or server name in the client's options could verify the certificate.
         needs_option: bool,
     },
     #[error("the agent at {address} did not answer within {}s", TIMEOUT.as_secs())]
@@ -28,9 +28,9 @@ pub enum ClientError {
     Status {
         status: u16,
         body: String,
-        /// The rule that the client's token lacks.
+        /// The ACL rule that the client's token lacks.
         missing_rule: Option<String>,
-        /// The write may have happened.
+        /// Whether a write may have been applied despite the error.
         is_outcome_unknown: bool,
     },
     #[error(
@@ -44,10 +44,10 @@ pub enum ClientError {
     /// The response omits what the token may not read.
     #[error("{reason}")]
     Filtered { reason: String, missing_rule: String },
-    /// A temporary failure that the caller has detected.
+    /// A temporary failure, detected by the code that uses this crate.
     #[error("{0}")]
     Unavailable(String),
-    /// A mistake that the caller has detected.
+    /// A permanent error, detected by the code that uses this crate.
     #[error("{0}")]
     Invalid(String),
 }
@@ -59,7 +59,7 @@ pub enum ErrorKind {
     Unavailable,
     /// The token is unknown or lacks a permission. An agent that reaches no server may report this for a valid token.
     Denied,
-    /// Any other status, such as 401 from a proxy. It is a mistake at a start, and may pass later on.
+    /// Any other status, such as 401 from a proxy. Treated as fatal at startup, and as temporary afterwards.
     Unexpected,
     /// The request or the client's settings are wrong.
     Invalid,
@@ -87,18 +87,18 @@ impl ClientError {
         self.kind() == ErrorKind::Denied
     }
 
-    /// Whether an agent has refused the token. Proxies and other servers also send 403, and only the text tells them apart.
+    /// Whether this is an agent's 403 for the token. Only the body distinguishes it from another server's 403.
     pub fn is_token_refusal(&self) -> bool {
         const MARKS: [&str; 3] = ["ACL", "Permission denied", "token"];
         matches!(self, Self::Status { status: 403, body, .. } if MARKS.iter().any(|mark| body.contains(mark)))
     }
 
-    /// Whether the agent knows nothing of that name.
+    /// Whether the response had the status 404.
     pub const fn is_not_found(&self) -> bool {
         matches!(self, Self::Status { status: 404, .. })
     }
 
-    /// The rule that the token lacks, if that is the cause.
+    /// The ACL rule that the token lacks, if that caused the error.
     pub fn missing_rule(&self) -> Option<&str> {
         match self {
             Self::Status { missing_rule: Some(rule), .. } | Self::Filtered { missing_rule: rule, .. } => Some(rule),
@@ -111,7 +111,7 @@ impl ClientError {
             .map_or_else(|| self.to_string(), |rule| format!("{self}; add this rule to the token: {rule}"))
     }
 
-    /// The message that a proxy shows. It attributes a status to the agent, since it could be taken for an upstream's.
+    /// The error text for a proxy to show. It says that a status is the agent's, lest it be taken for an upstream's.
     pub fn reason(&self) -> String {
         match self {
             Self::Status { status, body, .. } => format!("the agent responded {status} ({body:.1024})"),

@@ -2,12 +2,12 @@
 
 use std::cell::RefCell;
 
-/// The problems that were logged and still last, in sorted order.
+/// The current problems, sorted. Remembering them lets a retry loop log each problem only once.
 #[derive(Default)]
 pub struct ProblemLog(RefCell<Vec<String>>);
 
 impl ProblemLog {
-    /// Replaces all problems, and warns of the new ones.
+    /// Replaces the current problems, and logs a warning for each new one.
     pub fn log(&self, problems: impl IntoIterator<Item = impl ToString>) {
         let mut problems: Vec<_> = problems.into_iter().map(|problem| problem.to_string()).collect();
         problems.sort_unstable();
@@ -17,12 +17,12 @@ impl ProblemLog {
         self.0.replace(problems);
     }
 
-    /// Replaces all problems with this one. Returns whether it is new, for a caller that logs it by itself.
+    /// Replaces the current problems with this one, without logging it. Returns whether it is new.
     pub fn set(&self, problem: &str) -> bool {
         self.0.replace(vec![problem.to_owned()]) != [problem]
     }
 
-    /// Returns whether there was a problem.
+    /// Forgets all problems. Returns whether there were any.
     pub fn clear(&self) -> bool {
         !self.0.take().is_empty()
     }

@@ -5,7 +5,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 use std::borrow::Cow;
 
-/// What is escaped in one segment of a path, and in several.
+/// The characters to percent-encode in one path segment, and in a whole path.
 const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 const PATH: &AsciiSet = &SEGMENT.remove(b'/');
 
@@ -13,7 +13,7 @@ const PATH: &AsciiSet = &SEGMENT.remove(b'/');
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
     pub method: Method,
-    /// Escaped.
+    /// The URL path, already percent-encoded.
     pub path: String,
     pub query: Vec<(&'static str, String)>,
     pub body: Vec<u8>,
@@ -45,12 +45,12 @@ impl Request {
         Self { path: self.path + &escape_segment(name), ..self }
     }
 
-    /// Appends a key to the path, with its slashes.
+    /// Appends a key to the path, escaping all but its slashes.
     pub fn key(self, key: &str) -> Self {
         Self { path: self.path + &escape(key), ..self }
     }
 
-    /// An empty value sends only the key.
+    /// Adds a query parameter. If `value` is empty, only the key is sent.
     pub fn query(self, key: &'static str, value: impl ToString) -> Self {
         self.queries([(key, value.to_string())])
     }
@@ -69,15 +69,15 @@ impl Request {
     }
 }
 
-/// A name as it stands in a path or a SPIFFE ID.
+/// Percent-encodes a name for use as one segment of a URL path or a SPIFFE ID.
 pub fn escape_segment(name: &str) -> Cow<'_, str> {
     utf8_percent_encode(name, SEGMENT).into()
 }
 
-/// Escapes a path, except `/`. In keys it also escapes what an agent or a URL parser would clean away: repeated slashes,
-/// `.` and `..`.
+/// Percent-encodes a path. Slashes stay, except where an agent or a URL parser would otherwise normalize the path: at
+/// repeated slashes, and in a path with a `.` or `..` segment.
 pub fn escape(path: &str) -> String {
-    // Parsers also resolve a segment of escaped dots, so it must not be a segment.
+    // URL parsers resolve `.` and `..` even when escaped, so the slashes around them are escaped instead.
     let has_dots = path.split('/').any(|segment| matches!(segment, "." | ".."));
     let escaped = path.split_inclusive('/').map(|segment| match Cow::from(utf8_percent_encode(segment, PATH)) {
         segment if has_dots || segment == "/" => segment.replace('/', "%2F").into(),

@@ -19,12 +19,12 @@ impl Response {
         Self { status, body: body.into(), headers, address: "the agent".to_owned() }
     }
 
-    /// Names its origin in errors.
+    /// Sets the agent's address, which decoding errors will name.
     pub fn with_address(self, address: String) -> Self {
         Self { address, ..self }
     }
 
-    /// An invalid header is left out.
+    /// Adds a header, unless its name or value is invalid.
     pub fn with_header(mut self, name: &str, value: &str) -> Self {
         self.headers.extend(name.parse::<http::HeaderName>().ok().zip(value.as_bytes().try_into().ok()));
         self
@@ -53,7 +53,7 @@ impl Response {
         if self.status == 404 { Ok(None) } else { self.success().map(Some) }
     }
 
-    /// Whether a key or prefix does not exist. Any other 404 has a text.
+    /// Whether this is the 404 for a missing KV key or prefix, which is the only 404 with an empty body.
     pub fn is_missing_key(&self) -> bool {
         self.status == 404 && self.body.is_empty()
     }

@@ -1,16 +1,16 @@
-//! The rows of responses, as far as clients read them. A field that Consul may omit has a default.
+//! Response types, with only the fields that clients read. A field that Consul may omit has a default.
 
 use lictor_catalog::model::{CheckId, Status};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeMap;
 
-/// For `deserialize_with`: Go writes an empty list or map as null.
+/// Deserializes `null` as the default value, since Go writes an empty list or map as `null`.
 pub fn nullable<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(from: D) -> Result<T, D::Error> {
     Ok(Option::deserialize(from)?.unwrap_or_default())
 }
 
-/// For `deserialize_with`: an unknown status is critical.
+/// Deserializes a check's status, and treats an unknown one as critical.
 pub fn status<'de, D: Deserializer<'de>>(from: D) -> Result<Status, D::Error> {
     Ok(Status::parse(&String::deserialize(from)?).unwrap_or(Status::Critical))
 }
@@ -24,7 +24,7 @@ pub struct HealthEntry {
     pub service: Service,
     #[serde(default, deserialize_with = "nullable")]
     pub checks: Vec<Check>,
-    /// Present if it is used although it fails, because its service is below its minimum.
+    /// Present if the instance fails its checks but still gets traffic, to keep its service at its `-min-available`.
     pub retained: Option<IgnoredAny>,
 }
 
@@ -88,8 +88,8 @@ pub struct Port {
     pub default: bool,
 }
 
-/// The relative share of traffic that an instance gets while it is passing, and while it has a warning. Agents send both
-/// numbers or neither, and a default of zero would stop the traffic.
+/// The relative share of traffic that an instance gets while it is passing, and while it has a warning. The fields have
+/// no default, since zero would stop the traffic and agents send both or neither.
 #[derive(Clone, Debug, Default, Hash, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Weights {
@@ -123,7 +123,7 @@ pub struct Check {
     pub output: String,
     /// The port at which a proxy exposes the check, or 0.
     pub exposed_port: u16,
-    /// Empty unless the check was written to the catalog directly.
+    /// The check's definition. Empty unless the check was written to the catalog directly.
     pub definition: serde_json::Value,
 }
 
@@ -140,7 +140,7 @@ pub struct NodeServices<S, N = IgnoredAny> {
 #[serde(rename_all = "PascalCase")]
 pub struct Pair {
     pub key: String,
-    /// In Base64.
+    /// The value, in Base64.
     pub value: Option<String>,
     #[serde(default)]
     pub flags: u64,
@@ -150,7 +150,7 @@ pub struct Pair {
     pub lock_index: u64,
 }
 
-/// The response to a transaction, as far as it reports failures.
+/// The response to a transaction, reduced to its errors.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct TxnOutcome {
@@ -192,7 +192,7 @@ pub struct AgentConfig {
     pub version: String,
 }
 
-/// A member of the gossip pool. `addr` is the IP address that it advertises, and `status` is Serf's number.
+/// A member of the gossip pool. `addr` is the IP address that it advertises, and `status` is Serf's status code.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct Member {

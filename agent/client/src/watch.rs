@@ -1,4 +1,4 @@
-//! Blocking queries. The caller supplies each request with its consistency, and decides what an error means to it.
+//! Repeated blocking queries. The caller builds each request, chooses its consistency mode, and handles errors.
 
 use crate::{Agent, ClientError, Request, Response};
 use lictor_base::backoff::Backoff;
@@ -14,7 +14,7 @@ pub const RECOVERY_TIME: Duration = Duration::from_secs(10);
 pub struct Watch<A> {
     agent: A,
     cursor: Cursor,
-    /// A service of the agent blocks on this instead of an index.
+    /// The last content hash. Queries for an agent's local service block on a hash instead of an index.
     hash: Option<String>,
     pub(crate) wait: &'static str,
     min_delay: Duration,
@@ -22,7 +22,7 @@ pub struct Watch<A> {
 }
 
 impl<A: Agent> Watch<A> {
-    /// With the agent's jitter, `wait` must stay within [`TIMEOUT`](crate::TIMEOUT).
+    /// Creates a watch whose queries block for `wait`, which with jitter must stay below [`TIMEOUT`](crate::TIMEOUT).
     pub const fn new(agent: A, wait: &'static str, backoff: Backoff) -> Self {
         Self {
             agent,
@@ -34,7 +34,7 @@ impl<A: Agent> Watch<A> {
         }
     }
 
-    /// Sends the next query when it is due. After an error, also of `decode`, the following one does not block.
+    /// Sends the next query when it is due. If the query or `decode` fails, the following query does not block.
     pub async fn next<T>(
         &mut self,
         request: Request,
@@ -53,7 +53,7 @@ impl<A: Agent> Watch<A> {
         self.record(result, decode)
     }
 
-    /// As [`Self::next`], for a query that the caller has sent.
+    /// Decodes the result of a query that the caller has sent itself, and updates the watch as [`Self::next`] does.
     pub fn record<T>(
         &mut self,
         result: Result<Response, ClientError>,
@@ -61,7 +61,7 @@ impl<A: Agent> Watch<A> {
     ) -> Result<T, ClientError> {
         let result = result.and_then(|response| {
             self.hash = response.header("x-consul-contenthash").map(str::to_owned);
-            // Hashes have no order, so the cursor gets a constant.
+            // Hashes have no order, so a hash-based query gives the cursor a constant index.
             let index = if self.hash.is_some() { Some(1) } else { response.index() };
             decode(response).inspect(|_| self.set_index(index))
         });
@@ -77,7 +77,7 @@ impl<A: Agent> Watch<A> {
         self.cursor.index()
     }
 
-    /// With `None`, the next query is a poll.
+    /// Sets the index that the next query blocks on. With `None`, that query does not block.
     pub fn set_index(&mut self, index: Option<u64>) {
         if self.cursor.advance(index) {
             self.recovery_end = self.agent.now() + RECOVERY_TIME;
@@ -94,7 +94,8 @@ impl<A: Agent> Watch<A> {
         self.min_delay = self.min_delay.max(delay);
     }
 
-    /// For a list that has become empty: within [`RECOVERY_TIME`], returns that it must be ignored, and polls it again.
+    /// Whether an outage or a restore ended within [`RECOVERY_TIME`], so that an empty list must be ignored. If so, the
+    /// next query does not block.
     pub fn retry_if_recovering(&mut self) -> bool {
         let is_recovering = self.agent.now() < self.recovery_end;
         if is_recovering {

@@ -1,5 +1,5 @@
-//! A contender for a lock: keeps a session alive, and sends the requests of [`Slots`] to acquire, watch and release a
-//! slot. Starts no program and prints nothing.
+//! A client for Consul's locks and semaphores. It keeps a session alive, and sends the requests of [`Slots`] to
+//! acquire, watch and release a slot, which is the right to be one of the lock's holders.
 
 mod slots;
 
@@ -16,15 +16,15 @@ use slots::LockState;
 use std::cell::Cell;
 use std::time::Duration;
 
-/// Lifetime of a session without a renewal. It is renewed after half of it.
+/// The session's TTL. The session is renewed when half of the TTL has passed.
 const TTL: Duration = Duration::from_secs(15);
 /// Delay between a failure and the next attempt.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Reads are retried like all other requests, so the watch adds no delay.
+/// The backoff of the lock's watches. It is zero, since `Lock::retry` already delays the retries of failed reads.
 const NO_BACKOFF: Backoff = Backoff::new(Duration::ZERO, Duration::ZERO);
-/// How long one read waits for a change; well below the timeout of a request.
+/// How long a blocking query on the lock waits for a change; well below the request timeout.
 const WAIT: &str = "30s";
-/// The wait after a free slot was refused. It is short, since the end of a lock delay wakes no blocking query.
+/// Replaces `WAIT` after a failed attempt at a free slot. Short, since the end of a lock delay wakes no blocking query.
 const WAIT_REFUSED: &str = "1s";
 
 /// Why a slot was not acquired, or was lost.
@@ -74,21 +74,21 @@ pub fn session_on_node(name: &str, node: &str) -> SessionRequest {
 pub struct Lock<'a, A> {
     agent: &'a A,
     slots: Slots,
-    /// Number of consecutive failures that are tolerated.
+    /// How many consecutive failures of a request are retried.
     retries: u32,
     /// When the last successful renewal was sent. The session is certainly valid for its TTL from then.
     renewed_at: Cell<Instant>,
 }
 
 impl<'a, A: Agent> Lock<'a, A> {
-    /// Creates the session.
+    /// Creates the session with which this contender will acquire a slot.
     pub async fn open(
         agent: &'a A,
         slots: Slots,
         mut session: SessionRequest,
         retries: u32,
     ) -> Result<Self, ClientError> {
-        // A contender's key must not outlive its session.
+        // A semaphore has a key for each contender, which must be deleted with its session.
         if !slots.is_mutex() {
             "delete".clone_into(&mut session.behavior);
         }
@@ -103,7 +103,7 @@ impl<'a, A: Agent> Lock<'a, A> {
         Ok(Self { agent, slots: slots.with_session(id), retries, renewed_at })
     }
 
-    /// Acquires a slot, and runs `work` with the sequencer. If the slot is lost, `work` is cancelled.
+    /// Acquires a slot, and runs `work` with the sequencer (a fencing token). Cancels `work` if the slot is lost.
     pub async fn hold<T, E: From<LockError>>(
         &self,
         observe: impl Fn(&[u8]),
@@ -119,7 +119,7 @@ impl<'a, A: Agent> Lock<'a, A> {
         loop {
             let remaining = (self.renewed_at.get() + TTL).since(self.agent.now());
             let expiry = self.agent.sleep(remaining).map(|()| Err(LockError::SessionUnconfirmed));
-            // After the process was stopped, both are ready at once, and the expiry takes precedence.
+            // If the process was suspended, both futures are ready at once, and the expiry must win.
             match race(expiry, self.renew(remaining.saturating_sub(TTL / 2))).await {
                 Ok(sent_at) => self.renewed_at.set(sent_at),
                 Err(error) => return error,
@@ -141,8 +141,8 @@ impl<'a, A: Agent> Lock<'a, A> {
         }
     }
 
-    /// Waits for a slot and takes it. Returns the sequencer that proves it, which Consul's agents lack. `observe` is given
-    /// the lock's value each time that it is read.
+    /// Waits for a free slot and acquires it. Returns the sequencer (a fencing token), or `None` from a Consul agent,
+    /// which has none. `observe` is called with the lock's value after each read.
     pub async fn acquire(&self, observe: impl Fn(&[u8])) -> Result<Option<String>, LockError> {
         race(self.keep_alive().map(Err), self.take_slot(observe)).await
     }
@@ -191,12 +191,12 @@ impl<'a, A: Agent> Lock<'a, A> {
         if session == self.slots.session() { Ok(Some(sequencer)) } else { Err(LockError::Taken(key)) }
     }
 
-    /// Replaces the value of a lock of [`Slots::with_value`] that this session holds.
+    /// Replaces the lock's value. The lock must come from [`Slots::with_value`], and this session must hold it.
     pub async fn store(&self, value: Vec<u8>) -> Result<(), LockError> {
         if self.write(self.slots.store(value)).await? { Ok(()) } else { Err(LockError::Taken(self.slots.lock_key())) }
     }
 
-    /// Watches the slot. Returns the reason why it is lost. `observe`: as for [`Self::acquire`].
+    /// Waits until the slot is lost, and returns the reason. `observe` is called with the lock's value after each read.
     pub async fn lost(&self, observe: impl Fn(&[u8])) -> LockError {
         race(self.keep_alive(), self.watch_slot(observe)).await
     }
@@ -212,7 +212,7 @@ impl<'a, A: Agent> Lock<'a, A> {
         }
     }
 
-    /// For a release that must not wait. If it fails, the session ends by itself.
+    /// Disables retries, so that a release does not wait. If the release fails, the session expires by itself.
     pub const fn stop_retrying(&mut self) {
         self.retries = 0;
     }
@@ -260,7 +260,7 @@ impl<'a, A: Agent> Lock<'a, A> {
         self.retry(async || accept(self.agent.send(request.clone()).await?)).await
     }
 
-    /// Repeats a request after temporary failures, which is safe for all of them.
+    /// Retries a request after temporary failures. All of a lock's requests are safe to repeat.
     async fn retry<T>(&self, mut attempt: impl AsyncFnMut() -> Result<T, ClientError>) -> Result<T, ClientError> {
         let mut failures = 0;
         loop {

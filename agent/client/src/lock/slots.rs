@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const KV: &str = "/v1/kv/";
 
-/// Why a prefix cannot be used. Nothing was written.
+/// Why the existing keys under a prefix conflict with this lock. Nothing was written.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConflictError {
     #[error("Existing key does not match {use_} use: {key} has flags {flags:#x}; choose another prefix")]
@@ -35,13 +35,13 @@ struct Holders {
     holders: Option<BTreeMap<String, bool>>,
 }
 
-/// The current holders.
+/// The state of a lock as last read: the sessions that hold it, and its index and value.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct LockState {
     holders: BTreeSet<String>,
-    /// `ModifyIndex` of `.lock`; 0 while there is none.
+    /// `ModifyIndex` of the `.lock` key; 0 if the key does not exist.
     index: u64,
-    /// Empty unless the lock is one of [`Slots::with_value`].
+    /// The value of the lock's key. Empty unless the lock comes from [`Slots::with_value`].
     value: Vec<u8>,
 }
 
@@ -55,7 +55,7 @@ impl LockState {
     }
 }
 
-/// The slots of one lock, from the view of one contending session.
+/// Builds one session's requests for a lock. A mutex has one slot, and a semaphore has one for each allowed holder.
 #[derive(Debug)]
 pub struct Slots {
     prefix: String,
@@ -107,7 +107,7 @@ impl Slots {
         if self.is_mutex() { self.lock_key() } else { format!("{}/{}", self.prefix, self.session) }
     }
 
-    /// Reads all keys that show the holders.
+    /// The request that reads all keys needed to determine the lock's holders.
     pub(super) fn read_state(&self) -> Request {
         let request = Request::get(KV).query("consistent", "");
         if self.is_mutex() {
@@ -161,12 +161,12 @@ impl Slots {
         state.holders.len() < self.limit as usize
     }
 
-    /// Creates the contender's key, which must exist before a slot is taken, and is deleted with the session.
+    /// The request that creates this session's contender key, which a semaphore requires first. `None` for a mutex.
     pub(super) fn enter(&self) -> Option<Request> {
         (!self.is_mutex()).then(|| self.put(&self.own_key()).query("acquire", &self.session))
     }
 
-    /// Takes a free slot. `false`: another session was faster, or the lock's delay after a lost holder is not over.
+    /// The request that takes a free slot. It returns `false` if another session was faster, or during the lock delay.
     pub(super) fn take(&self, state: &LockState) -> Request {
         if self.is_mutex() {
             return self.store(state.value.clone());
@@ -174,12 +174,12 @@ impl Slots {
         self.list(state, state.holders.iter().chain([&self.session]))
     }
 
-    /// Writes the value of a lock with one slot. `false`: another session holds it.
+    /// The request that locks a mutex's key and writes its value. It returns `false` if another session holds the key.
     pub(super) fn store(&self, value: Vec<u8>) -> Request {
         self.put(&self.key).query("acquire", &self.session).body(value)
     }
 
-    /// Releases the slot. `false`: another session was faster.
+    /// The request that releases the slot. It returns `false` if another session has changed the lock since `state`.
     pub(super) fn leave(&self, state: &LockState) -> Request {
         if self.is_mutex() {
             return self.put(&self.key).query("release", &self.session).body(state.value.clone());
@@ -187,7 +187,7 @@ impl Slots {
         self.list(state, state.holders.iter().filter(|holder| **holder != self.session))
     }
 
-    /// Removes the lock's key if it is unused. `false`: another session came meanwhile.
+    /// The request that deletes the lock's key, if unused. It returns `false` if the key has changed since `state`.
     pub(super) fn delete_if_unused(&self, state: &LockState) -> Option<Request> {
         let is_obsolete = state.index > 0 && state.is_unused() && !self.keeps_value;
         is_obsolete.then(|| Request::delete(KV).key(&self.key).query("cas", state.index))
