@@ -1,13 +1,13 @@
 //! Replaces the crate of this name in raft-proto's build script, which otherwise needs `protoc` 3.
 //!
-//! The generated parsers take an unknown enum value for the default. They only read what this process has encoded:
+//! The generated parsers decode an unknown enum value as the default. They only read what this process has encoded:
 //! bytes from disk or network go through `lictor_consensus::raft::codec`, which rejects unknown types.
 
 use protobuf_codegen_pure::Codegen;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
-/// The methods that raft-proto 0.7 calls.
+/// Generates Rust code from raft-proto's schema. It has only the methods that raft-proto 0.7 calls.
 #[derive(Default)]
 pub struct Builder(Codegen);
 
@@ -26,7 +26,7 @@ impl Builder {
         self
     }
 
-    /// The parser has them built in.
+    /// Does nothing, since the parser has Google's `.proto` files built in.
     pub fn include_google_protos(&mut self) -> &mut Self {
         self
     }
