@@ -18,7 +18,7 @@ pub(crate) const SLOW_START_KEY: &str = "lictor-slow-start";
 const METRICS_PORT_KEY: &str = "lictor-metrics-port";
 /// The instance fails this long after the sidecar's last heartbeat.
 const HEARTBEAT_TTL: Duration = Duration::from_secs(6);
-/// The agent removes it this much later. Agents accept no shorter time.
+/// How long the heartbeat check may be critical before the agent deregisters the instance. Agents accept no less.
 const REMOVAL_DELAY: Duration = Duration::from_mins(1);
 /// The notes of the heartbeat check. They are unique to this process, which distinguishes its registration from that of
 /// a successor with the same id.
@@ -43,7 +43,7 @@ pub struct ServiceOptions {
     pub meta: Vec<(String, String)>,
     pub weight: Option<u16>,
     pub zone: Option<String>,
-    /// URLs, or `none`.
+    /// The URLs of the health checks. `none` disables the default check.
     pub checks: Vec<String>,
     pub check_interval: Duration,
     pub slow_start: Duration,
@@ -53,7 +53,7 @@ pub struct ServiceOptions {
 }
 
 impl ServiceOptions {
-    /// The checks in the form of a registration.
+    /// Converts the check URLs into the check definitions of a registration.
     ///
     /// # Errors
     /// When a URL describes no check.
@@ -65,7 +65,7 @@ impl ServiceOptions {
 /// Fields of the service's proxy in the mesh.
 #[derive(Debug, Default)]
 pub struct ConnectOptions {
-    /// The agent chooses one if neither this nor the file does.
+    /// The proxy's port. If neither this field nor the service file sets one, the agent chooses it.
     pub port: Option<u16>,
     pub upstreams: Vec<UpstreamSpec>,
 }
@@ -83,12 +83,12 @@ pub enum DefinitionError {
     Address(String),
 }
 
-/// A valid definition.
+/// The validated service definition that the sidecar registers.
 #[derive(Debug)]
 pub struct Definition {
     pub(crate) id: String,
     pub(crate) name: String,
-    /// Empty for the node's address.
+    /// The service's address; empty if it uses the node's address.
     pub(crate) address: String,
     pub(crate) port: u16,
     /// The id of the TTL check that the sidecar updates.
@@ -100,7 +100,7 @@ pub struct Definition {
 }
 
 impl Definition {
-    /// `file` has the fields of a service file, if there is one.
+    /// Builds the definition from the fields of the service file (empty without a file), overridden by `options`.
     ///
     /// # Errors
     /// When an agent would refuse the result.
@@ -117,7 +117,7 @@ impl Definition {
         if host.contains(':') && host.parse::<Ipv6Addr>().is_err() {
             return Err(DefinitionError::Address(service.address));
         }
-        // In the mesh, the program should not listen where others could bypass its proxy.
+        // In the mesh, check on loopback: on any other address, clients could bypass the program's proxy.
         let host = if options.connect.is_some() { "127.0.0.1" } else { host };
         if let Some(connect) = &options.connect {
             fields.add_proxy(connect, &id);
@@ -149,7 +149,7 @@ impl Definition {
         })
     }
 
-    /// The registration while the program's start is delayed. It fails by a check that deregisters nothing.
+    /// The registration to use until the program starts. An extra check keeps it critical, but never deregisters it.
     pub(crate) fn waiting_body(&self) -> Value {
         let mut fields = Fields::of(Some(self.body.clone()));
         fields.take("Check");
@@ -164,7 +164,7 @@ impl Definition {
         fields.0.into()
     }
 
-    /// Whether a program on this machine listens on the service's port or, as only Linux shows, still has connections there.
+    /// Whether a local program listens on the service's port or, on Linux only, still has connections on it.
     pub(crate) async fn is_serving(&self) -> bool {
         match os::tcp::is_port_active(self.port) {
             Some(is_active) => is_active,
@@ -185,7 +185,7 @@ impl Definition {
     }
 }
 
-/// The body of a registration, with this port for its proxy in the mesh.
+/// Sets the port of the mesh proxy in a registration body, if `port` is given and the body has a proxy.
 pub(crate) fn with_proxy_port(mut body: Value, port: Option<u16>) -> Value {
     if let Some((port, sidecar)) = port.zip(body.pointer_mut("/Connect/SidecarService")) {
         let mut fields = Fields::of(Some(sidecar.take()));
@@ -207,7 +207,7 @@ fn heartbeat_check(id: &str) -> CheckDefinition {
 }
 
 fn default_id(name: &str, host: &str, port: u16) -> String {
-    // Without a port, only the process tells two instances on a host apart.
+    // Without a port, only the process ID distinguishes two instances on one host.
     let suffix = if port == 0 { format!("pid{}", std::process::id()) } else { port.to_string() };
     format!("{name}-{host}-{suffix}")
 }
@@ -318,7 +318,7 @@ impl Fields {
         if let Some(port) = options.port {
             sidecar.set("Port", port);
         }
-        // It replaces the default TCP check, which takes 10 s to pass. The heartbeat covers the listener.
+        // An alias check replaces the default TCP check, which takes 10 s to pass. The heartbeat covers the listener.
         let name = format!("Connect Sidecar Aliasing {id}");
         let alias = CheckDefinition { name, alias_service: id.to_owned(), ..CheckDefinition::default() };
         sidecar.push("Checks", json!(alias));
@@ -328,8 +328,8 @@ impl Fields {
     }
 
     fn add_heartbeat(&mut self, id: &str) -> Result<(), SpecError> {
-        // A lone check is `service:<id>`, and would become `service:<id>:1` beside the heartbeat. Programs that update
-        // a TTL check rely on its id.
+        // Pin the id of a lone check: adding the heartbeat would change it from `service:<id>` to `service:<id>:1`, and
+        // programs that update a TTL check rely on its id.
         if let [only] = self.parse()?.checks.as_slice() {
             let mut checks = self.take_list("Check");
             checks.extend(self.take_list("Checks"));

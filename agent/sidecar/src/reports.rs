@@ -1,4 +1,4 @@
-//! Reports an upstream's results to the agent while one of its instances fails, so that other callers can avoid it too.
+//! While an upstream instance fails, reports the upstream's request counts to the agent, so other clients can avoid it.
 
 #[cfg(test)]
 mod tests;
@@ -13,16 +13,16 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 const TICK: Duration = Duration::from_secs(1);
-/// In ticks: how often a report is repeated unless it changes.
+/// The number of ticks after which an unchanged report is sent again.
 const INTERVAL: u64 = 5;
 const INSTANCES_MAX: usize = 200;
-/// Up to this number, each further instance that serves is reported at once. The first may be on this node.
+/// Each further working instance, up to this many, is reported at once. More than 1, as the first may be on this node.
 const SERVING_MAX: usize = 3;
 
-/// Never returns. In the mesh, the local service is no upstream.
+/// Reports the upstreams that have failing instances, forever. With `is_mesh`, the local service is not reported.
 pub(crate) async fn send(agent: &impl Agent, registry: &Registry, is_mesh: bool) {
     let mut log = FailureLog::new("the report of failing instances".to_owned());
-    // By upstream: the tick of its last report, and the summary of that if it was accepted.
+    // For each upstream: the tick of its last report and, if that was accepted, its failing and working counts.
     let mut sent = HashMap::new();
     for tick in 1..u64::MAX {
         agent.sleep(TICK).await;
