@@ -28,7 +28,7 @@ pub(crate) enum SaveError {
     Verify { path: PathBuf, source: snapshot::Error },
 }
 
-/// If this is cancelled, it leaves no file.
+/// Downloads a snapshot, verifies it, and renames it to `path`. Leaves no file if cancelled.
 pub(crate) async fn save(
     client: &impl Download,
     is_stale: bool,
@@ -43,7 +43,7 @@ pub(crate) async fn save(
         file.write_all(chunk).map_err(unwritten)
     };
     let may_be_outdated = may_be_outdated(&client.download(request, write).await?);
-    // On another thread, since a large file takes longer than a session lives without renewal.
+    // Verify on another thread: a large file could otherwise block the renewal of the lock's session until it expires.
     let verified = tokio::task::spawn_blocking(move || {
         file.sync_all()?;
         file.rewind()?;

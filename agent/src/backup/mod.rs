@@ -22,23 +22,23 @@ use tokio::sync::watch;
 
 #[derive(Debug)]
 pub(crate) struct Settings {
-    /// Zero: save once.
+    /// The time between snapshots. With zero, one snapshot is saved.
     pub(crate) interval: Duration,
-    /// Absolute.
+    /// The absolute path of the snapshot directory.
     pub(crate) path: PathBuf,
-    /// Zero: all.
+    /// How many snapshots to keep; zero keeps all.
     pub(crate) retain: usize,
     pub(crate) stale: bool,
     pub(crate) lock_key: String,
-    /// Zero: no limit.
+    /// How many consecutive saves may fail before the lock is given up; zero means no limit.
     pub(crate) max_failures: usize,
     pub(crate) service: String,
-    /// Zero: never.
+    /// How long after its liveness check turns critical the saver's service is deregistered; zero means never.
     pub(crate) deregister_after: Duration,
     pub(crate) log: LogConfig,
 }
 
-/// Returns after a signal, or without an interval after one snapshot.
+/// Runs the snapshot agent until a signal arrives. If the interval is zero, saves one snapshot and returns.
 pub(crate) async fn serve(client: &impl Download, settings: &Settings, mut stop: Signals) -> Result<(), AttemptError> {
     let directory = Directory::new(&settings.path);
     let status = watch::Sender::new(Status::new(settings.interval, clock::unix_ms()));

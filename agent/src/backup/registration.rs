@@ -1,4 +1,4 @@
-//! The saver's service at its agent, with two TTL checks: the process is alive, and backups are saved.
+//! Registers the snapshot agent as a service with two TTL checks: the process is alive, and backups are saved.
 
 use super::Settings;
 use super::status::{Status, grace};
@@ -16,7 +16,7 @@ use tokio::time::timeout;
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 const ALIVE_TTL: Duration = Duration::from_secs(30);
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
-/// What the IDs of the checks end with.
+/// The suffixes of the two check IDs.
 const ALIVE: &str = "alive";
 const SAVING: &str = "saving";
 
@@ -31,7 +31,7 @@ pub(super) struct Registration<'a, A> {
 
 impl<'a, A: Agent> Registration<'a, A> {
     pub(super) fn new(client: &'a A, settings: &'a Settings) -> Self {
-        // The same after a restart, so that the new process replaces the failed instance.
+        // The ID depends on the path, not the process, so that a restarted process replaces the failed instance.
         let directory = crc32c::crc32c(settings.path.as_os_str().as_encoded_bytes());
         Self { client, settings, id: format!("{}-{directory:08x}", settings.service), token_version: Cell::new(None) }
     }
@@ -40,7 +40,7 @@ impl<'a, A: Agent> Registration<'a, A> {
         &self.id
     }
 
-    /// Reports the status at each change and as a heartbeat. Backups go on if that fails.
+    /// Updates the checks at each change of `status`, and as a heartbeat. A failed update does not stop the backups.
     pub(super) async fn maintain(&self, mut status: watch::Receiver<Status>) -> Infallible {
         let problems = ProblemLog::default();
         loop {
@@ -59,7 +59,7 @@ impl<'a, A: Agent> Registration<'a, A> {
 
     async fn report(&self, health: Health, output: &str) -> Result<(), ClientError> {
         let path = self.settings.path.display();
-        // An expired check shows its last output.
+        // An expired TTL check shows its last output, so the output already includes the remedy.
         let heartbeat = format!("heartbeat of lictor snapshot agent for {path}; without it, restart that process");
         let update = async || {
             self.update(ALIVE, Health::Passing, &heartbeat).await?;
@@ -75,7 +75,7 @@ impl<'a, A: Agent> Registration<'a, A> {
         update().await
     }
 
-    /// Does nothing if the service was registered with the current token.
+    /// Registers the service, unless it is already registered with the current token.
     async fn register(&self) -> Result<(), ClientError> {
         let current = Some(self.client.token_version());
         if self.token_version.get() != current {
@@ -85,7 +85,7 @@ impl<'a, A: Agent> Registration<'a, A> {
         Ok(())
     }
 
-    /// The service stays registered: if it vanished with the process, the end of backups would go unnoticed.
+    /// Sets the liveness check to critical. The service stays registered, so that the end of backups is noticed.
     pub(super) async fn report_stop(&self) {
         let path = self.settings.path.display();
         let id = &self.id;
@@ -94,7 +94,7 @@ impl<'a, A: Agent> Registration<'a, A> {
         );
         let report = async {
             self.update(ALIVE, Health::Critical, &output).await?;
-            // The update may have found a new token.
+            // The update may have reloaded the token, which requires a new registration.
             self.register().await
         };
         match timeout(STOP_TIMEOUT, report).await {
@@ -104,7 +104,7 @@ impl<'a, A: Agent> Registration<'a, A> {
         }
     }
 
-    /// The checks have Consul's names, which alerts may refer to.
+    /// The service definition. Its checks have the same names as Consul's, since alerts may refer to them.
     fn definition(&self) -> ServiceDefinition {
         let Settings { service, interval, deregister_after, .. } = self.settings;
         let check = |kind, name: &str, ttl: Duration| CheckDefinition {

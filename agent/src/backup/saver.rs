@@ -1,5 +1,5 @@
-//! Contends for the lock, and saves on schedule while it is held. No failure ends it: each is put into the status, and
-//! the work is retried.
+//! Contends for the lock, and saves snapshots on schedule while holding it. No failure stops the saver: it records the
+//! failure in the status, and retries.
 
 use super::Settings;
 use super::download::{self, SaveError};
@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 /// Backoff after a failure, and the longest sleep before the clock is read again.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 const SAVE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
-/// Failed requests in a row, a second apart, after which the lock counts as lost. Enough for an election.
+/// How often a failed lock request is retried, once a second, before the lock counts as lost. Enough for an election.
 const LOCK_RETRIES: u32 = 10;
 
 #[derive(Debug, thiserror::Error)]
@@ -38,7 +38,7 @@ pub(super) struct Saver<'a, A> {
     settings: &'a Settings,
     directory: &'a Directory<'a>,
     status: &'a watch::Sender<Status>,
-    /// The lock's value.
+    /// The schedule in the lock's value, as last read or written.
     recorded: Cell<Option<BackupSchedule>>,
 }
 
@@ -52,7 +52,7 @@ impl<'a, A: Download> Saver<'a, A> {
         Self { client, settings, directory, status, recorded: Cell::new(None) }
     }
 
-    /// Returns after a signal, with the lock released.
+    /// Contends for the lock and saves snapshots until a signal arrives, then releases the lock.
     pub(super) async fn run(&self, stop: &mut Signals) {
         let mut delay = Duration::ZERO;
         loop {
@@ -75,7 +75,7 @@ impl<'a, A: Download> Saver<'a, A> {
         }
     }
 
-    /// Waits until the directory can be written, so that a saver that cannot work leaves the lock to the others.
+    /// Opens a lock session once the directory is writable, so that a saver that cannot save leaves the lock to others.
     async fn open_session(&self, mut delay: Duration) -> Lock<'a, A> {
         loop {
             sleep(std::mem::replace(&mut delay, RETRY_DELAY)).await;
@@ -93,9 +93,9 @@ impl<'a, A: Download> Saver<'a, A> {
         }
     }
 
-    /// Returns after too many failures.
+    /// Saves a snapshot whenever one is due. Returns `Ok` after `max_failures` consecutive failures.
     async fn save_on_schedule(&self, lock: &Lock<'_, A>) -> Result<(), LockError> {
-        // The files also count: a saver may have died before it recorded its last one.
+        // Also use the times of the files: a saver may have died before it recorded its last snapshot in the lock.
         let times = self.directory.times().into_iter().flatten();
         self.status.send_modify(|status| {
             status.is_active = true;
@@ -126,7 +126,7 @@ impl<'a, A: Download> Saver<'a, A> {
     /// Saves one snapshot, and only then removes old ones.
     pub(super) async fn save(&self) -> Result<(), AttemptError> {
         let began_ms = unix_ms();
-        // First, since they may be what fills the disk.
+        // Remove partial files before saving, since they may be what fills the disk.
         let cleaned = self.directory.remove_partial(began_ms.saturating_sub(SAVE_TIMEOUT.as_secs() * 1000));
         let path = self.directory.next_path(began_ms)?;
         let saved = timeout(SAVE_TIMEOUT, download::save(self.client, self.settings.stale, &path, |_| ())).await;
@@ -155,7 +155,7 @@ impl<'a, A: Download> Saver<'a, A> {
         }
     }
 
-    /// Writes the schedule into the lock if that has another: after a save, a restore, or a change of the interval.
+    /// Writes the schedule into the lock's value if they differ, as after a save, a restore, or an interval change.
     async fn record(&self, lock: &Lock<'_, A>) -> Result<(), LockError> {
         let last_ms = self.status.borrow().last_ms(unix_ms());
         let allowed = self.settings.interval + grace(self.settings.interval);
@@ -173,7 +173,7 @@ impl<'a, A: Download> Saver<'a, A> {
     async fn release(&self, mut lock: Lock<'_, A>) {
         lock.stop_retrying();
         if self.status.send_if_modified(|status| std::mem::take(&mut status.is_active)) {
-            // A signal may have come between a save and its record.
+            // A signal may have arrived after a save but before its time was written to the lock.
             let _ = timeout(RETRY_DELAY, self.record(&lock)).await;
         }
         if let Err(error) = lock.release().await {
@@ -183,7 +183,7 @@ impl<'a, A: Download> Saver<'a, A> {
 
     fn note_lock_error(&self, error: &LockError) {
         let cause = match error {
-            // Usual after a restore or a restart of the agent, and a new session cures it.
+            // These errors are normal after a restore or an agent's restart, and a new session resolves them.
             LockError::SessionEnded(_) | LockError::Taken(_) => return tracing::warn!("lost the lock: {error}"),
             other => other.message_with_missing_rule(),
         };
@@ -191,7 +191,7 @@ impl<'a, A: Download> Saver<'a, A> {
         self.set_error(|status| &mut status.lock_error, Some(error));
     }
 
-    /// Logs an error only when it is new.
+    /// Sets or clears one error field of the status, and logs the error if it is new.
     fn set_error(&self, field: fn(&mut Status) -> &mut Option<String>, error: Option<String>) {
         self.status.send_if_modified(|status| {
             let is_new = *field(status) != error;

@@ -1,12 +1,12 @@
-//! What a saver knows, and what follows from it: when a snapshot is due, and the health to report. Times are Unix
-//! milliseconds, since savers on different machines share them.
+//! The state of a snapshot agent, from which it derives when a snapshot is due and which health to report. Times are
+//! Unix milliseconds, since snapshot agents on different machines share them.
 
 use lictor_api::http::wire::rfc3339;
 use lictor_base::time::format_duration;
 use lictor_catalog::model::Status as Health;
 use std::time::Duration;
 
-/// A time further in the future than this is ignored, or a wrong clock could suspend all backups.
+/// Snapshot times further in the future than this are ignored, so that a wrong clock cannot suspend all backups.
 const CLOCK_SKEW_MS: u64 = 60_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,14 +17,14 @@ pub(super) struct Status {
     last_ms: Option<u64>,
     /// This saver holds the lock.
     pub(super) is_active: bool,
-    /// Why this saver's last attempt has failed, until any saver succeeds.
+    /// Why this saver's last attempt failed. Cleared when any saver succeeds.
     pub(super) save_error: Option<String>,
     pub(super) directory_error: Option<String>,
     pub(super) retention_error: Option<String>,
     pub(super) lock_error: Option<String>,
 }
 
-/// How late a snapshot may be. At least as long as a take-over from a killed saver takes.
+/// How late a snapshot may be before it is overdue. Long enough for another saver to take over from a killed one.
 pub(super) fn grace(interval: Duration) -> Duration {
     (interval / 4).clamp(Duration::from_secs(60), Duration::from_secs(15 * 60))
 }
@@ -47,7 +47,7 @@ impl Status {
         self.last_ms.filter(|last_ms| *last_ms <= now_ms + CLOCK_SKEW_MS)
     }
 
-    /// Notes a snapshot of any saver. An older one changes nothing: a restore brings back an earlier value of the lock.
+    /// Records the time of any saver's snapshot. Ignores older times, which a restore can put back into the lock.
     pub(super) fn note_snapshot(&mut self, at_ms: u64, now_ms: u64) {
         if at_ms <= now_ms + CLOCK_SKEW_MS && Some(at_ms) > self.last_ms(now_ms) {
             self.last_ms = Some(at_ms);
@@ -69,8 +69,8 @@ impl Status {
         Duration::from_millis(now_ms) > due + grace(self.interval)
     }
 
-    /// The status and output of the check for snapshots. A passing output names neither a time nor the role, since
-    /// each change is a write to the catalog.
+    /// The status and output of the "Saving Snapshots" check. A passing output omits times and whether this saver is
+    /// active, since each change of the output is a write to the catalog.
     pub(super) fn health(&self, now_ms: u64) -> (Health, String) {
         let every = format_duration(self.interval);
         let last = match self.last_ms(now_ms) {
