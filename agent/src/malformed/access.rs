@@ -1,4 +1,4 @@
-//! Decoders of credentials, rules and selectors.
+//! Fuzzes the decoders of credentials, ACL rules and selectors.
 
 use super::Verdict;
 use lictor_api::acl::jwt::{JwtValidator, Signer};
@@ -19,14 +19,14 @@ static ISSUER: LazyLock<(Signer, JwtValidator)> = LazyLock::new(|| {
     (signer, JwtValidator::read(&config).expect("a valid key"))
 });
 
-/// The rules of a policy.
+/// Fuzzes the parser of an ACL policy's rules.
 pub(super) fn rules(bytes: &[u8]) -> Verdict {
     let rules = rules::parse(&String::from_utf8_lossy(bytes)).map_err(|error| error.to_string())?;
     assert!(rules.iter().all(|rule| rule.resource.has_names() || (rule.name.is_empty() && !rule.prefix)));
     Ok(())
 }
 
-/// A token, which must be refused; then the same bytes as the claims of a token with a valid signature.
+/// Fuzzes JWT validation: the bytes must be refused as a token, and are then tried as the claims of a signed token.
 pub(super) fn jwt(bytes: &[u8]) -> Verdict {
     let (signer, trust) = &*ISSUER;
     assert!(trust.claims(&String::from_utf8_lossy(bytes), NOW).is_err(), "a forged token");
@@ -36,7 +36,7 @@ pub(super) fn jwt(bytes: &[u8]) -> Verdict {
     Ok(())
 }
 
-/// The configuration of an auth method, with its public keys.
+/// Fuzzes the configuration of a JWT auth method. An accepted one must refuse a token of another issuer.
 pub(super) fn auth_method(bytes: &[u8]) -> Verdict {
     let config: Value = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
     let trust = JwtValidator::read(&config).map_err(|error| error.to_string())?;
@@ -45,19 +45,19 @@ pub(super) fn auth_method(bytes: &[u8]) -> Verdict {
     Ok(())
 }
 
-/// A JSON Web Key Set, as an issuer serves it.
+/// Fuzzes the parser of JSON Web Key Sets.
 pub(super) fn jwks(bytes: &[u8]) -> Verdict {
     lictor_api::acl::keys::KeySet::from_jwks(bytes).map(drop).map_err(|error| error.to_string())
 }
 
-/// The selector of a binding rule, in the language of filters.
+/// Fuzzes the selector of a binding rule, which is a filter expression.
 pub(super) fn selector(bytes: &[u8]) -> Verdict {
     let filter = Filter::compile(&String::from_utf8_lossy(bytes), shape::LOGIN).map_err(|error| error.to_string())?;
     let _ = filter.keeps(&json!({"value": {"a": "web"}, "list": {"groups": ["dev"]}}));
     Ok(())
 }
 
-/// A peer's certificate in DER.
+/// Fuzzes the parsing and verification of a peer's DER certificate.
 pub(super) fn certificate(bytes: &[u8]) -> Verdict {
     let _ = (authority::holder(bytes), lictor_api::ca::identity::expiry(bytes));
     let certificate = CertificateDer::from(bytes);

@@ -1,4 +1,4 @@
-//! The file of the client cache.
+//! Fuzzes the file in which the client cache is persisted.
 
 use super::{Seeds, Verdict, catalog};
 use lictor_api::{acl, rpc};
@@ -7,10 +7,10 @@ use lictor_catalog::Scope;
 use lictor_dispatch::cache::state::{Entries, Snapshot};
 
 const UNIX_MS: u64 = 1_800_000_000_000;
-/// Length of the magic and the format number, after which comes the checksum.
+/// The length in bytes of the magic and the format number, which precede the checksum.
 const PROLOGUE: usize = 12;
 
-/// The checksum is corrected, so that the content is reached. What is restored can be saved and restored again.
+/// Fuzzes the cache file, with its checksum corrected. A cache that loads must load again after it is saved.
 pub(super) fn file(bytes: &[u8]) -> Verdict {
     let content = bytes.get(PROLOGUE + 4..).ok_or("too short")?;
     if let Some(saved) = saved_again(&sealed(&bytes[..PROLOGUE], content))? {

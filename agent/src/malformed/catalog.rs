@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// A log entry. Applying it never fails, has the same result on every server, and leaves a store that survives a
-/// snapshot.
+/// Fuzzes log entries. Applying a decoded entry must not fail, must have the same result on every server, and must
+/// leave a store that a snapshot restores exactly.
 pub(super) fn entry(bytes: &[u8]) -> Verdict {
     let entry = Entry::decode(bytes).map_err(|unreadable| unreadable.to_string())?;
     assert_round_trip(&entry, Entry::encode, Entry::decode);
@@ -31,7 +31,7 @@ pub(super) fn entry(bytes: &[u8]) -> Verdict {
     Ok(())
 }
 
-/// The text that proves that a client holds a lock.
+/// Fuzzes the parser of sequencers, the fencing tokens that prove that a client holds a lock.
 pub(super) fn sequencer(bytes: &[u8]) -> Verdict {
     let read = |bytes: &[u8]| str::from_utf8(bytes).unwrap_or_default().parse::<Sequencer>();
     let sequencer = read(bytes).map_err(|bad| bad.to_string())?;
@@ -40,8 +40,8 @@ pub(super) fn sequencer(bytes: &[u8]) -> Verdict {
     Ok(())
 }
 
-/// A template as three lines: its expression, the requested name, and a string to fill in. Whether filling it in works
-/// must not depend on the name, and a valid query must be found under every name that begins with its own.
+/// Fuzzes prepared query templates. The input's lines are the regexp, the requested name, and a string to interpolate.
+/// Errors must not depend on the name, and a valid template must match every name that begins with its own.
 pub(super) fn template(bytes: &[u8]) -> Verdict {
     let text = str::from_utf8(bytes).map_err(|error| error.to_string())?;
     let mut lines = text.splitn(3, '\n').map(str::to_owned);
@@ -221,8 +221,8 @@ pub(super) fn entries() -> Seeds {
     NAMES.into_iter().zip(entries.map(|bytes| bytes.to_vec())).collect()
 }
 
-/// A snapshot, in pieces of several sizes. Random bytes fail at the checksums, but an attacker can compute those. So
-/// the bytes are tried unchanged, and again with corrected checksums.
+/// Fuzzes the restore of a snapshot, fed in chunks of several sizes. Random bytes fail the checksums, but an attacker
+/// can compute those, so the bytes are tried both unchanged and with corrected checksums.
 pub(super) fn snapshot(bytes: &[u8]) -> Verdict {
     let verdict = restore([bytes.to_vec()]);
     for size in [1 + bytes.len() / 3, 1 + bytes.len() / 64] {
@@ -246,8 +246,8 @@ fn restore(pieces: impl IntoIterator<Item = Vec<u8>>) -> Result<Store, lictor_ca
     restore.finish()
 }
 
-/// Corrects the checksums. The format is a prologue and frames of length, checksum of the payload, checksum of both,
-/// payload.
+/// Returns the snapshot with corrected checksums. After the prologue, each frame has a length, the payload's checksum,
+/// a checksum of those two fields, and the payload.
 fn mended(bytes: &[u8]) -> Vec<u8> {
     const PROLOGUE: usize = 12;
     const HEAD: usize = 12;

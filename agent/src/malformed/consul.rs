@@ -1,11 +1,11 @@
-//! What Consul wrote.
+//! Fuzzes the readers of files that Consul has written.
 
 use super::Verdict;
 use lictor_catalog::Index;
 use lictor_migrate::data_dir::Folder;
 use lictor_migrate::snapshot::{State, Target};
 
-/// The `state.bin` of a snapshot.
+/// Fuzzes the import of `state.bin` from a Consul snapshot.
 pub(super) fn snapshot(mut bytes: &[u8]) -> Verdict {
     let target = Target { datacenter: Some("dc2"), session_ttl_exact: false };
     let imported = State::read(&mut bytes, target).and_then(|state| state.finish(Index(1)));
@@ -14,7 +14,7 @@ pub(super) fn snapshot(mut bytes: &[u8]) -> Verdict {
     Ok(())
 }
 
-/// A file in a data directory, whichever folder it is in.
+/// Fuzzes a file of a Consul agent's data directory, trying the format of each subdirectory.
 pub(super) fn file(bytes: &[u8]) -> Verdict {
     let verdicts = Folder::ALL.map(|folder| folder.records(bytes).map(drop).map_err(|bad| bad.to_string()));
     verdicts.into_iter().reduce(Result::or).unwrap_or(Ok(()))

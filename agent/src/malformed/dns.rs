@@ -9,8 +9,8 @@ use lictor_dns::Settings;
 use lictor_dns::fixture::{Whole, query};
 use lictor_dns::message::{Outcome, Transport, respond};
 
-/// A query over UDP and over TCP. The reply, if any, decodes, carries the query's id, fits its transport and the size
-/// that the client accepts, and is not answered itself.
+/// Fuzzes DNS queries over UDP and TCP. Any reply must decode, carry the query's id, and fit the transport and the size
+/// that the client accepts. Sent back to the server, it must get no reply.
 pub(super) fn message(bytes: &[u8]) -> Verdict {
     let store = super::catalog::small();
     let mut accepted = false;
@@ -73,8 +73,8 @@ fn question(name: &str, kind: RecordType, size: Option<u16>) -> Option<Vec<u8>> 
     query(name, kind, size)?.to_vec().ok()
 }
 
-/// A registration as lines: service, node, node address, service address, tag, key and value of metadata. Whatever they
-/// contain, queries about them must get answers that decode.
+/// Fuzzes DNS answers about a registration, which must always decode. The input's lines are the service, node, node
+/// address, service address, tag, metadata key and metadata value.
 pub(super) fn catalog(bytes: &[u8]) -> Verdict {
     let text = str::from_utf8(bytes).map_err(|error| error.to_string())?;
     let mut lines = text.split('\n').map(str::to_owned);
@@ -135,7 +135,7 @@ pub(super) fn catalog(bytes: &[u8]) -> Verdict {
     if accepted { Ok(()) } else { Err("no name that DNS can ask for".to_owned()) }
 }
 
-/// A recursor's response to the query with id 7 for the address of `a.`.
+/// Fuzzes a recursor's response to a fixed query, which has the id 7 and asks for the A record of `a.`.
 pub(super) fn recursor(bytes: &[u8]) -> Verdict {
     let request = Message::from_vec(b"\0\x07\x01\0\0\x01\0\0\0\0\0\0\x01a\0\0\x01\0\x01").expect("a query");
     let relayed = lictor_dns::server::relayed(bytes, &request).ok_or("no response to the query")?;

@@ -1,4 +1,4 @@
-//! Malformed input: every decoder of bytes from outside, and the property that it must have.
+//! Fuzz tests: lists every decoder of untrusted bytes with its property, a function that asserts its invariants.
 //!
 //! A property gets arbitrary bytes, as a client, a peer or a file might contain them. It panics if the decoder panics,
 //! if an accepted value changes when it is encoded and decoded again, or if the value breaks the state behind the
@@ -29,13 +29,13 @@ use lictor_gossip as gossip;
 use lictor_local as local;
 use lictor_runtime::probe;
 
-/// A decoder with its property.
+/// A fuzzed decoder, with the function (`property`) that runs it on arbitrary bytes and asserts its invariants.
 #[derive(Clone, Copy, Debug)]
 pub struct Decoder {
     /// The name of its corpus and of its fuzz target.
     pub name: &'static str,
     pub property: fn(&[u8]) -> Verdict,
-    /// For formats that are not written by hand.
+    /// Generates valid inputs for the corpus. Returns none if the corpus is written by hand.
     pub seeds: fn() -> Seeds,
     pub cost: Cost,
 }
@@ -60,12 +60,12 @@ const fn decoder(
     Decoder { name, property, seeds, cost: Cost { fixed: fixed_kib * KIB, per_byte } }
 }
 
-/// For formats written by people, which have only their corpus.
+/// Returns no seeds, for a decoder whose corpus is written by hand.
 const fn by_hand() -> Seeds {
     Vec::new()
 }
 
-/// Every decoder.
+/// Every decoder that is fuzzed.
 pub static DECODERS: &[Decoder] = &[
     decoder("acl_auth_method", access::auth_method, by_hand, 64, 512),
     decoder("acl_jwks", access::jwks, by_hand, 64, 512),
@@ -141,7 +141,7 @@ pub fn check(name: &str, bytes: &[u8]) {
     let _ = judge(decoder, bytes);
 }
 
-/// Runs a property, and checks that a refusal has a reason, which is not much longer than the input.
+/// Runs a decoder's property, and asserts that a rejection has a message that is not much longer than the input.
 ///
 /// # Panics
 /// If the property does not hold.

@@ -21,7 +21,7 @@ use uuid::Uuid;
 
 const ID: Uuid = Uuid::from_u128(1);
 
-/// A request as text, with its target as in the request line. Its handler makes a plan, which is carried out.
+/// Fuzzes the HTTP handlers: parses the bytes as a request, routes it, and executes the plan that its handler returns.
 pub(crate) fn call(bytes: &[u8]) -> Verdict {
     let call = read(bytes)?;
     assert_round_trip(&call, rpc::encode, rpc::decode);
@@ -46,7 +46,7 @@ pub(crate) fn call(bytes: &[u8]) -> Verdict {
     }
 }
 
-/// The body of a transaction. If one operation fails, a snapshot has the same rows as before.
+/// Fuzzes the body of a transaction. If any operation fails, the store's rows must be unchanged.
 pub(crate) fn transaction(bytes: &[u8]) -> Verdict {
     let request = [b"PUT /v1/txn\n\n", bytes].concat();
     let world = World::new();
@@ -62,7 +62,7 @@ pub(crate) fn transaction(bytes: &[u8]) -> Verdict {
     call(&request)
 }
 
-/// The body of a sidecar's report. The leader subtracts its counts and divides by its window without further checks.
+/// Fuzzes a sidecar's traffic report. An accepted one must not make the leader underflow a count or divide by zero.
 pub(crate) fn traffic(bytes: &[u8]) -> Verdict {
     let call = read(&[b"PUT /v1/health/traffic\n\n", bytes].concat())?;
     let report = match lictor_api::http::traffic::parse(&call) {
@@ -82,7 +82,7 @@ pub(crate) fn traffic(bytes: &[u8]) -> Verdict {
     Ok(())
 }
 
-/// `METHOD target`, headers as `name: value`, an empty line, the body.
+/// Parses a request in this text form: `METHOD target`, headers as `name: value`, an empty line, the body.
 fn read(bytes: &[u8]) -> Result<Call, String> {
     let at = bytes.windows(2).position(|pair| pair == b"\n\n").ok_or("no empty line after the head")?;
     let head = &bytes[..at];
@@ -100,7 +100,7 @@ fn read(bytes: &[u8]) -> Result<Call, String> {
     Ok(Call { body: Bytes::copy_from_slice(body), ..call })
 }
 
-/// The status of the reply tells whether the request was accepted.
+/// Asserts that the reply is well-formed. Returns `Ok` if its status is 2xx or 3xx.
 fn is_sound(reply: &Reply) -> Verdict {
     assert!((200..600).contains(&reply.status), "a status that HTTP has: {}", reply.status);
     let json = reply.headers.iter().any(|(name, value)| name == "content-type" && value == "application/json");
@@ -114,7 +114,7 @@ fn is_sound(reply: &Reply) -> Verdict {
     }
 }
 
-/// A command that a handler made: every server must be able to apply it.
+/// Applies a handler's command to a copy of `store`, and asserts that its reply and later reads are well-formed.
 fn written(store: &Store, command: Command, how: lictor_api::call::WriteAnswer) -> Verdict {
     let entry = Entry { time_ms: 1, id: 1, command };
     assert_round_trip(&entry, Entry::encode, Entry::decode);
@@ -147,7 +147,7 @@ fn written(store: &Store, command: Command, how: lictor_api::call::WriteAnswer) 
     is_sound(&answer::write_reply(&applied.outcome, how, false, ("dc1", Store::default().acl())))
 }
 
-/// Any JSON, written by the encoder that imitates Go's: it reads as the same value, indented or not.
+/// Fuzzes the JSON encoder that imitates Go's: its output, indented or not, must parse as the original value.
 pub(crate) fn json(bytes: &[u8]) -> Verdict {
     let value: Value = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
     let world = World::new();
@@ -160,7 +160,7 @@ pub(crate) fn json(bytes: &[u8]) -> Verdict {
     Ok(())
 }
 
-/// Fractions may differ in the last digit.
+/// Replaces each float with `null`, since encoding and parsing a float may change its last digit.
 fn without_fractions(value: &Value) -> Value {
     match value {
         Value::Number(number) if number.is_f64() => Value::Null,

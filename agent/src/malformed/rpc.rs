@@ -25,7 +25,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use uuid::Uuid;
 
-/// A body, decoded as every type of message: a sender can send any of them to any path.
+/// Fuzzes an RPC body by decoding it as every message type, since a peer can send any body to any path.
 pub(super) fn message(bytes: &[u8]) -> Verdict {
     let accepted = [
         one::<Hello>(bytes),
@@ -125,7 +125,7 @@ pub(super) fn messages() -> Seeds {
     ]
 }
 
-/// The response to a call, by the decoder that shares its body. It must agree with the plain one.
+/// Fuzzes the zero-copy decoder of a forwarded request's response, which must agree with the ordinary decoder.
 pub(super) fn answer(bytes: &[u8]) -> Verdict {
     let answered = decode_answered(&Bytes::copy_from_slice(bytes));
     assert_eq!(answered, decode::<Answered>(bytes));
@@ -136,8 +136,8 @@ pub(super) fn answers() -> Seeds {
     messages().into_iter().filter(|(name, _)| matches!(*name, "reply" | "unserved")).collect()
 }
 
-/// A stream of frames, split in several ways. The frames must not depend on the split, a claimed length must not
-/// allocate memory, and the frames must contain exactly the bytes that were sent.
+/// Fuzzes the frame reader, with the stream split in several ways. The frames must not depend on the split, must
+/// contain exactly the bytes that were sent, and a claimed length must not allocate memory.
 pub(super) fn frames(bytes: &[u8]) -> Verdict {
     let read = |size: usize, max: usize| {
         let mut frames = FrameReader::new(Pieces { bytes: Bytes::copy_from_slice(bytes), size }, max);
@@ -165,7 +165,7 @@ pub(super) fn framed() -> Seeds {
     vec![("envelopes", envelopes), ("nothing", Vec::new())]
 }
 
-/// A body that is available at once.
+/// An HTTP body that yields `bytes` in chunks of `size` bytes, and is never pending.
 struct Pieces {
     bytes: Bytes,
     size: usize,
@@ -182,7 +182,7 @@ impl Body for Pieces {
     }
 }
 
-/// The output of a future that never waits.
+/// Polls a future once and returns its output. Panics if the future is pending.
 fn now<F: Future>(future: F) -> F::Output {
     match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(output) => output,

@@ -1,10 +1,10 @@
-//! Untrusted text that is rewritten on its way.
+//! Fuzzes the functions that escape or redact untrusted text.
 
 use super::Verdict;
 use lictor_base::{escape, redact};
 use lictor_runtime::serve::http::lenient;
 
-/// Text for a log or terminal. It counts as accepted if it needs no change.
+/// Fuzzes the redaction and escaping of text for a log or terminal. The text counts as accepted if it is unchanged.
 pub(super) fn logged(bytes: &[u8]) -> Verdict {
     let text = String::from_utf8_lossy(bytes);
     let lines = [redact::url, redact::urls, redact::join_entry].map(|redact| escape::line(&redact(&text)));
@@ -12,7 +12,7 @@ pub(super) fn logged(bytes: &[u8]) -> Verdict {
     if lines.iter().all(|line| *line == text) { Ok(()) } else { Err("rewritten".to_owned()) }
 }
 
-/// The first bytes of an HTTP connection. Only the request line may change.
+/// Fuzzes the escaping of the first bytes of an HTTP connection, which may change only the request line.
 pub(super) fn request_line(bytes: &[u8]) -> Verdict {
     let escaped = lenient::escaped(bytes).ok_or("nothing to escape")?;
     let rest = |bytes: &[u8]| bytes.splitn(2, |byte| *byte == b'\n').nth(1).map(<[u8]>::to_vec);
