@@ -13,7 +13,7 @@
 pub(crate) mod docker;
 pub(crate) mod kubernetes;
 
-/// What [`service_name`] accepts.
+/// Describes, for error messages, the names that [`service_name`] accepts.
 const SERVICE_NAME_FORM: &str = "up to 255 letters, digits, - _ and ., and not consul";
 
 fn service_name(text: &str) -> Option<&str> {
@@ -21,7 +21,7 @@ fn service_name(text: &str) -> Option<&str> {
     (is_plain && (1..=255).contains(&text.len()) && !text.eq_ignore_ascii_case("consul")).then_some(text)
 }
 
-/// Splits at each comma that follows no backslash.
+/// Splits a comma-separated list into trimmed, non-empty tags. `\,` is a literal comma.
 pub(crate) fn tags(text: &str) -> Vec<String> {
     let mut tags: Vec<String> = Vec::new();
     for part in text.split(',') {

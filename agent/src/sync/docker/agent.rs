@@ -12,10 +12,10 @@ use std::net::IpAddr;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// How long the run of a check is awaited. The agent completes a slower one on its own.
+/// How long the sync waits for a check that it has asked the agent to run. The agent finishes a slower one anyway.
 const RUN_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// All but the node's address, which needs another permission.
+/// Reads the agent's services and checks, but not the node's address, which needs another permission.
 pub(super) async fn read(client: &impl Agent) -> Result<AgentState, ClientError> {
     let services = list(client, "/v1/agent/services").await?;
     Ok(AgentState { services, checks: list(client, "/v1/agent/checks").await?, address: None })
@@ -26,7 +26,7 @@ async fn list<T: DeserializeOwned>(client: &impl Agent, path: &str) -> Result<BT
     Ok(rows.into_iter().map(|(id, row)| (id.to_lowercase(), row)).collect())
 }
 
-/// `None` if the token may not read it.
+/// Reads the address of the agent's node; `None` if the token may not read it.
 pub(super) async fn node_address(client: &impl Agent) -> Result<Option<IpAddr>, ClientError> {
     match client.send(Request::get("/v1/agent/self")).await?.success() {
         Err(error) if error.is_denied() => Ok(None),
@@ -39,7 +39,7 @@ pub(super) async fn write(client: &impl Agent, settings: &Settings, write: &Writ
     match &write.action {
         Action::Register(registration) => {
             let mut request = Request::put("/v1/agent/service/register").json(&registration.body(settings));
-            // On loopback, Docker's proxy accepts connections even if the container does not listen.
+            // Check the node's address: on loopback, Docker's proxy accepts even if the container does not listen.
             if registration.target.is_none() {
                 request = request.query("check-node-address", "");
             }

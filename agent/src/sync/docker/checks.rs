@@ -12,7 +12,7 @@ pub(super) fn container_check_id(instance: &str) -> String {
     format!("container:{instance}")
 }
 
-/// Programs that were written for registrator update their TTL check by this ID.
+/// The ID of the check that the labels define. It matches registrator's, since programs update their TTL check by it.
 pub(super) fn service_check_id(instance: &str) -> String {
     format!("service:{instance}")
 }
@@ -35,7 +35,7 @@ pub(super) enum Health {
 impl Health {
     pub(super) fn of(state: &State) -> Self {
         match state.status.as_str() {
-            // Recent versions of Podman show a stop only by this.
+            // Recent Podman versions keep the status `running` during a stop, and only clear this flag.
             "running" if state.running == Some(false) => Self::Stopping,
             "running" => match state.health.status.as_str() {
                 "" | "none" | "healthy" => Self::Running,
@@ -133,7 +133,7 @@ impl ServiceCheck {
             Kind::Http { scheme, path, method } => {
                 check.http = format!("{scheme}://{target}{path}");
                 check.method = method.clone().unwrap_or_default();
-                // By a redirect, a container could send the agent's request to the host's loopback, and publish the response.
+                // A container could redirect the agent to the host's loopback, and so make it publish the response.
                 check.disable_redirects = true;
             }
             Kind::Ttl(ttl) => check.ttl = span(Some(ttl)),

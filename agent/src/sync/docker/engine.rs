@@ -18,8 +18,8 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum sizes of responses in bytes.
 const LIST_SIZE_MAX: usize = 64 << 20;
 const RESPONSE_SIZE_MAX: usize = 4 << 20;
-/// Without the three events of each run of a HEALTHCHECK, which would take most of an idle sync's time. `died` and `remove`
-/// are Podman's names.
+/// The container events to subscribe to; `died` and `remove` are Podman's names. The three `exec` events of each
+/// HEALTHCHECK run are omitted, since they would take most of an idle sync's time.
 const ACTIONS: &[&str] = &[
     "start",
     "restart",
@@ -45,9 +45,9 @@ pub(crate) struct EngineError {
 
 pub(crate) struct Engine {
     docker: Docker,
-    /// Without its password.
+    /// The engine's URL for error messages, without its password.
     host: String,
-    /// The start of each path, such as `/v1.41`. It is requested again after a failure, which may be an upgrade.
+    /// The API version prefix of paths, such as `/v1.41`. Cleared after a failure, in case the engine was upgraded.
     prefix: RefCell<Option<String>>,
 }
 
@@ -63,7 +63,7 @@ impl Engine {
         Ok(Self { docker, host: redact::url(&host), prefix: RefCell::default() })
     }
 
-    /// Distinguishes the engines that share an agent. A proxy for the socket may refuse the request.
+    /// Reads an ID that distinguishes this engine from others that share the agent. A socket proxy may refuse this.
     pub(super) async fn identity(&self) -> Result<String, EngineError> {
         let info = || {
             self.attempt("read /info", async {
@@ -73,7 +73,7 @@ impl Engine {
         tokio::try_join!(info(), info()).map(|(first, second)| first.identity(&second))
     }
 
-    /// The running containers.
+    /// Lists the running containers.
     pub(crate) async fn list(&self) -> Result<Vec<Summary>, EngineError> {
         self.attempt("list containers", async {
             let response = self.get("/containers/json").await?;
@@ -87,7 +87,7 @@ impl Engine {
             let response = self.get(&format!("/containers/{id}/json")).await?;
             let is_not_found = response.status() == 404;
             match read_body(response, RESPONSE_SIZE_MAX).await {
-                // A proxy in front of the engine may also respond with 404, but knows nothing of the container.
+                // A proxy in front of the engine may also respond with 404, but does not name the container.
                 Err(error) if is_not_found && error.to_string().contains(id) => Ok(Presence::Removed),
                 body => Ok(Presence::Present(Box::new(convert(settings, &decode(&body?)?)))),
             }
@@ -108,7 +108,7 @@ impl Engine {
         .await
     }
 
-    /// `None` once the engine has ended the stream.
+    /// Waits for the next events. Returns `None` once the engine has ended the stream.
     pub(super) async fn next_events(&self, subscription: &mut Subscription) -> Result<Option<Vec<Event>>, EngineError> {
         let chunk = subscription.response.chunk().await.map_err(|error| self.failed("read events", &error.into()))?;
         let events = chunk.map(|chunk| subscription.decoder.push(&chunk));
@@ -124,7 +124,7 @@ impl Engine {
         self.docker.get(&format!("{prefix}{path}")).await
     }
 
-    /// Uses the engine's own version: Docker refuses old versions, and has deprecated paths without one.
+    /// Gets the path prefix of the engine's API version: Docker refuses old versions and deprecates unversioned paths.
     async fn negotiate(&self) -> Result<String, DockerError> {
         let response = self.docker.get("/_ping").await?;
         let version = response.headers().get("api-version").and_then(|version| version.to_str().ok());

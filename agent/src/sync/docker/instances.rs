@@ -1,4 +1,4 @@
-//! Converts the inspection of a container into instances.
+//! Converts the result of inspecting a container (`docker inspect`) into service instances.
 
 use super::Settings;
 use super::checks::{Health, Kind, ServiceCheck};
@@ -14,18 +14,18 @@ use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// The metadata that marks an instance as a sync's.
+/// The metadata value and keys that mark an instance as registered by a Docker sync.
 pub(super) const EXTERNAL_SOURCE: &str = "docker";
 pub(super) const SOURCE_KEY: &str = "docker-source";
 pub(super) const CONTAINER_KEY: &str = "docker-container";
 
 const ID_FORM: &str = "up to 255 letters, digits, - _ . : and @, and not consul or only dots";
-/// For a container without a timeout of its own. Neither that of `docker stop -t` nor the engine's default is reported.
+/// The stop timeout assumed if a container sets none. The engine reports neither its default nor `docker stop -t`.
 const STOP_SECONDS_DEFAULT: i128 = 60;
-/// Also applies to a negative timeout, with which the engine waits forever.
+/// The longest stop timeout assumed. It also replaces a negative timeout, with which the engine waits forever.
 const STOP_TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// What the sync keeps of an inspection.
+/// A container's state and service instances, derived from inspecting it.
 #[derive(Debug, PartialEq)]
 pub(super) struct Container {
     pub(super) name: String,
@@ -34,12 +34,12 @@ pub(super) struct Container {
     pub(super) stop_signal: Option<u8>,
     pub(super) stop_timeout: Duration,
     pub(super) is_ignored: bool,
-    /// `compose run` copies a service's labels, but runs another command.
+    /// Whether `compose run` started the container. It then has a service's labels but another command, so is skipped.
     pub(super) is_one_off: bool,
-    /// On a node with an IPv4 address, and on one with an IPv6 address.
+    /// The container's instances if the node's address is IPv4; `ipv6_instances` applies if it is IPv6.
     pub(super) instances: Vec<Rc<Instance>>,
     pub(super) ipv6_instances: Vec<Rc<Instance>>,
-    /// By the name of their network.
+    /// The container's IP addresses, by network name.
     pub(super) addresses: BTreeMap<String, IpAddr>,
     pub(super) listeners: Vec<Listener>,
     pub(super) ignored_variables: Vec<String>,
@@ -49,25 +49,25 @@ pub(super) struct Container {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Instance {
     pub(super) id: String,
-    /// The end of a default ID, which names the port. `None` with `SERVICE_ID`.
+    /// The end of the default ID, such as `:80` or `:53:udp`. `None` if `SERVICE_ID` sets the ID.
     pub(super) id_suffix: Option<String>,
     pub(super) name: String,
-    /// `None` stands for the node's address.
+    /// The instance's address; `None` if it uses the node's address.
     pub(super) address: Option<IpAddr>,
     pub(super) port: u16,
-    /// See [`ports::rival`].
+    /// The listener that would get this instance's clients if its port is published only for the other IP family.
     pub(super) rival: Option<Listener>,
     pub(super) tags: Vec<String>,
     pub(super) meta: BTreeMap<String, String>,
     pub(super) check: Option<ServiceCheck>,
-    /// The container has chosen both the ID and the port, so these do not show that a registration is its own.
+    /// Whether the container chose both the ID and the port, so that a match of these does not prove it owns a service.
     pub(super) is_self_declared: bool,
-    /// Whether any address of the container will do.
+    /// Whether the address is the container's own and `SERVICE_NETWORK` is unset, so any of its networks may be used.
     pub(super) has_default_network: bool,
 }
 
 impl Instance {
-    /// As the agent's API has it.
+    /// The address in the form of the agent's API, where empty means the node's address.
     pub(super) fn address_text(&self) -> String {
         self.address.map_or_else(String::new, |address| address.to_string())
     }
@@ -76,7 +76,7 @@ impl Instance {
         self.address.is_some_and(|address| address.is_loopback())
     }
 
-    /// The agent inserts its address only into TCP checks.
+    /// Whether the sync must know the node's address to define the check. The agent fills it in only for TCP checks.
     pub(super) fn check_needs_node_address(&self) -> bool {
         self.address.is_none()
             && self.check.as_ref().is_some_and(|check| check.is_periodic() && check.kind != Kind::Tcp)
@@ -138,7 +138,7 @@ impl Converter<'_> {
 
         let mut ports = self.ports.clone();
         self.report_missing(&ports);
-        // Registrator also counts ignored ports.
+        // Like registrator, count ignored ports too when deciding whether names get a port suffix.
         let has_several = ports.len() > 1;
         ports.retain(|port, _| {
             let labels = self.labels.for_port(Some(port.number));
@@ -176,7 +176,7 @@ impl Converter<'_> {
         self.container.errors.insert(error);
     }
 
-    /// Reports the names that have no port.
+    /// Reports an error for each `SERVICE_NAME` or `SERVICE_<port>_NAME` that has no reachable port.
     fn report_missing(&mut self, ports: &BTreeMap<Port<'_>, Location>) {
         let numbers: BTreeSet<_> = ports.keys().map(|port| port.number).collect();
         let unpublished = self.labels.named_ports().filter(|number| !numbers.contains(number));
@@ -216,7 +216,7 @@ impl Converter<'_> {
             self.report(LabelError::Command(label.name.to_owned()));
         }
         let mut check = ServiceCheck::of(labels, port.is_tcp() && !self.settings.no_tcp_check)?;
-        // The host's TCP port of that number may belong to another program.
+        // Drop the check of a port not published for TCP: that TCP port on the host may belong to another program.
         if !port.is_tcp()
             && location != Location::Container
             && !self.ports.iter().any(|(other, at)| other.is_tcp() && *at == location)
@@ -263,7 +263,7 @@ impl Converter<'_> {
         if bound.is_unspecified() {
             self.settings.ip
         } else if bound.is_loopback() {
-            // The port is closed at any other address.
+            // Ignore `-ip`: a port that is bound to loopback is closed at any other address.
             Some(bound)
         } else {
             self.settings.ip.or(Some(bound))
@@ -305,7 +305,7 @@ impl Converter<'_> {
                 meta.extend(pair);
             }
         }
-        // The marks come last, so that no label replaces one.
+        // Insert the sync's own keys last, so that no label can replace them.
         meta.insert(EXTERNAL_SOURCE_KEY.to_owned(), EXTERNAL_SOURCE.to_owned());
         meta.insert(SOURCE_KEY.to_owned(), self.settings.source().to_owned());
         meta.insert(CONTAINER_KEY.to_owned(), self.inspection.id.clone());
@@ -314,7 +314,7 @@ impl Converter<'_> {
     }
 }
 
-/// An ID becomes part of a URL, in which `a/../b` would name another instance.
+/// Whether `text` is a valid instance ID. An ID becomes part of a URL, where `a/../b` would name another instance.
 pub(super) fn is_instance_id(text: &str) -> bool {
     service_name(&text.replace([':', '@'], "-")).is_some() && !matches!(text, "." | "..")
 }

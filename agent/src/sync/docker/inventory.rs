@@ -1,7 +1,7 @@
 //! What is known of the engine's containers, and which of them to inspect.
 //!
-//! Lists and events only schedule inspections. A container is gone once its own inspection says so, and therefore a list
-//! that is partial, or older than an event, removes nothing.
+//! Container lists and events only schedule inspections. A container counts as removed only when inspecting it says so.
+//! A list that is partial, or older than an event, therefore removes nothing.
 
 use super::checks::Health;
 use super::instances::Container;
@@ -11,11 +11,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 const CONTAINERS_MAX: usize = 10_000;
-/// Podman sends some events before it has stored their change, so each causes a second inspection after this time.
+/// The delay of a second inspection after each event, since Podman sends some events before it has stored the change.
 const REPEAT_DELAY: Duration = Duration::from_millis(300);
-/// How many containers are inspected in turn after each list, which does not show every change.
+/// How many of the least recently inspected containers are inspected after each list, since lists miss some changes.
 const ROTATION: usize = 8;
-/// Earlier than any other time, so that an event does not wait for routine inspections.
+/// The due time of an inspection caused by an event. It is the earliest possible, to precede routine inspections.
 const URGENT: Instant = Instant(0);
 
 #[derive(Debug, Default, PartialEq)]
@@ -32,22 +32,22 @@ struct Entry {
     presence: Presence,
     summary: Option<Summary>,
     due: Option<Instant>,
-    /// One inspection at a time, so that an old response never replaces a newer one.
+    /// Whether an inspection is running. Only one runs at a time, so that an old response never replaces a newer one.
     is_inspecting: bool,
     inspected_at: Instant,
     /// Why the last inspection has failed.
     failure: Option<String>,
-    /// The engine has failed since the last inspection.
+    /// Whether a request to the engine has failed since the last successful inspection, so `presence` may be outdated.
     is_stale: bool,
-    /// Whether the engine has ever shown it.
+    /// Whether any inspection has found the container.
     was_present: bool,
-    /// Whether the agent has one of its instances.
+    /// Whether the agent has an instance of this container.
     is_registered: bool,
-    /// Docker shows only by an event that a container is stopping.
+    /// Until when the container counts as stopping. Docker reports a stop in progress only by a `kill` event.
     stopping_until: Option<Instant>,
 }
 
-/// The containers by their ID.
+/// The known containers of the engine and their scheduled inspections, by container ID.
 #[derive(Default)]
 pub(super) struct Inventory(BTreeMap<String, Entry>);
 
@@ -73,14 +73,14 @@ impl Inventory {
         problems
     }
 
-    /// Schedules the inspection of a container, unless it is known.
+    /// Adds a container and schedules its inspection, unless it is already known.
     pub(super) fn track(&mut self, now: Instant, id: &str) {
         if !self.0.contains_key(id) && is_container_id(id) && self.0.len() < CONTAINERS_MAX {
             self.0.insert(id.to_owned(), Entry { due: Some(now), ..Entry::default() });
         }
     }
 
-    /// Takes the containers that the agent's instances name. They may be of other engines.
+    /// Records which containers have instances at the agent, and tracks them. Some may belong to other engines.
     pub(super) fn set_registered(&mut self, now: Instant, ids: BTreeSet<&str>) {
         ids.iter().for_each(|id| self.track(now, id));
         for (id, entry) in &mut self.0 {
@@ -92,19 +92,19 @@ impl Inventory {
         self.0.get(id).is_some_and(|entry| entry.was_present)
     }
 
-    /// For the time after events may have been missed.
+    /// Schedules an inspection of every container that may still exist. Called when events may have been missed.
     pub(super) fn inspect_all(&mut self, now: Instant) {
         for entry in self.0.values_mut().filter(|entry| !entry.is_absent()) {
             entry.due.get_or_insert(now);
         }
     }
 
-    /// After the engine has failed: each container is unknown until its next inspection.
+    /// Marks each container as unknown until its next inspection. Called after a request to the engine has failed.
     pub(super) fn invalidate(&mut self) {
         self.0.values_mut().for_each(|entry| entry.is_stale = true);
     }
 
-    /// Takes the list of running containers.
+    /// Applies the list of running containers: schedules inspections of new and changed ones, and forgets ended ones.
     pub(super) fn apply_list(&mut self, now: Instant, list: Vec<Summary>) {
         let mut summaries = BTreeMap::new();
         for summary in list {
@@ -131,9 +131,9 @@ impl Inventory {
         }
     }
 
-    /// Returns whether it has scheduled an inspection.
+    /// Applies a container event. Returns whether it has scheduled an inspection.
     pub(super) fn apply_event(&mut self, now: Instant, event: &Event) -> bool {
-        // Each run of a HEALTHCHECK causes three of these.
+        // Ignore `exec` events: each run of a HEALTHCHECK causes three.
         if event.action.starts_with("exec") {
             return false;
         }
@@ -149,7 +149,7 @@ impl Inventory {
             && signal_number(&event.actor.attributes.signal) == container.stop_signal
         {
             entry.stopping_until = Some(now + container.stop_timeout);
-            // A Docker that shuts down still sends this event, but answers no inspection.
+            // Set the health now: while Docker shuts down, it sends this event but responds to no inspection.
             if container.health != Health::Stopped {
                 container.health = Health::Stopping;
             }
@@ -157,13 +157,13 @@ impl Inventory {
         true
     }
 
-    /// The time and the container of the next inspection.
+    /// The due time and the container ID of the next inspection.
     pub(super) fn next_inspection(&self) -> Option<(Instant, &str)> {
         let idle = self.0.iter().filter(|(_, entry)| !entry.is_inspecting);
         idle.filter_map(|(id, entry)| Some((entry.due?, id.as_str()))).min()
     }
 
-    /// Returns a container that is due. Its result must be passed to [`Self::finish_inspection`].
+    /// Returns the ID of a container that is due for inspection. Pass the result to [`Self::finish_inspection`].
     pub(super) fn start_inspection(&mut self, now: Instant) -> Option<String> {
         let (due, id) = self.next_inspection().filter(|(due, _)| *due <= now)?;
         let id = id.to_owned();
@@ -173,7 +173,7 @@ impl Inventory {
         Some(id)
     }
 
-    /// Returns whether the container has changed.
+    /// Records the result of an inspection. Returns whether the container has changed.
     pub(super) fn finish_inspection(
         &mut self,
         now: Instant,
@@ -206,7 +206,7 @@ impl Entry {
         }
     }
 
-    /// Adds what a single inspection does not show.
+    /// Corrects the health of a newly inspected container, using earlier events and the previous inspection.
     fn correct_health(&mut self, container: &mut Container) {
         let before = match &self.presence {
             Presence::Present(before) if before.started_at == container.started_at => Some(before.health),
@@ -222,12 +222,12 @@ impl Entry {
         }
     }
 
-    /// Whether no further inspection can find it.
+    /// Whether the container was removed and is not listed, so that inspecting it again is pointless.
     fn is_absent(&self) -> bool {
         self.presence == Presence::Removed && self.summary.is_none()
     }
 
-    /// Whether it can be dropped.
+    /// Whether the entry can be dropped: the container is stopped or gone, has no instances, and awaits no inspection.
     fn has_ended(&self) -> bool {
         let is_gone = match &self.presence {
             Presence::Unknown => false,

@@ -1,15 +1,15 @@
-//! Registrator's labels and variables: `SERVICE_KEY`, and `SERVICE_<port>_KEY` for one port.
+//! Parses registrator's labels and environment variables: `SERVICE_<KEY>`, and `SERVICE_<port>_<KEY>` for one port.
 
 use super::objects::Config;
 use std::collections::BTreeMap;
 
-/// Maximum total size of a container's settings in bytes. Each of its instances repeats them.
+/// Maximum total size of a container's `SERVICE_*` and copied labels in bytes. Each of its instances repeats them.
 pub(super) const SIZE_MAX: usize = 32 << 10;
 /// Maximum number of instances of one container.
 pub(super) const INSTANCES_MAX: usize = 128;
 const IGNORED_MAX: usize = 128;
 
-/// The keys that are no metadata. Only these are read from the environment, which may hold secrets.
+/// The keys that are settings rather than metadata. Only these are read from the environment, which may hold secrets.
 const KEYS: &[&str] = &[
     "NAME",
     "ID",
@@ -78,12 +78,12 @@ pub(super) enum LabelError {
 
 #[derive(Clone, Copy)]
 pub(super) struct Label<'a> {
-    /// As the container spells it.
+    /// The full name of the label or variable, in its original case.
     pub(super) name: &'a str,
     pub(super) value: &'a str,
 }
 
-/// The settings of a container by port and upper-case key. Those without a port apply to all ports.
+/// A container's `SERVICE_*` labels and variables, by port and upper-case key. Those without a port apply to all ports.
 #[derive(Default)]
 pub(super) struct Labels<'a>(BTreeMap<Option<u16>, BTreeMap<String, Label<'a>>>);
 
@@ -129,7 +129,7 @@ pub(super) fn ignored_variables(config: &Config) -> Vec<String> {
     ignored.take(IGNORED_MAX).map(|name| format!("{name:.128}")).collect()
 }
 
-/// The port and the key in a name.
+/// Splits a `SERVICE_[<port>_]<KEY>` name into its port and upper-case key.
 fn split(name: &str) -> Option<(Option<u16>, String)> {
     let rest = name.strip_prefix("SERVICE_")?;
     if let Some((port, key)) = rest.split_once('_')
@@ -148,7 +148,7 @@ pub(super) struct PortLabels<'a> {
 }
 
 impl<'a> PortLabels<'a> {
-    /// An empty value is no value, so a port can cancel a general setting.
+    /// The label for `key`, preferring the port's own. Empty counts as unset, so a port can cancel a general setting.
     pub(super) fn get(self, key: &str) -> Option<Label<'a>> {
         let label = self.own.into_iter().chain(self.general).find_map(|labels| labels.get(key));
         label.copied().filter(|label| !label.value.is_empty())
@@ -158,7 +158,7 @@ impl<'a> PortLabels<'a> {
         self.get(key).is_some()
     }
 
-    /// As with registrator, any value turns a switch on, except one that says false.
+    /// Whether a boolean setting is on. As with registrator, any value is true except `0`, `false`, `no` and the like.
     pub(super) fn is_on(self, key: &str) -> bool {
         self.get(key)
             .is_some_and(|label| !["0", "f", "false", "n", "no", "off"].contains(&&*label.value.to_lowercase()))
@@ -168,7 +168,7 @@ impl<'a> PortLabels<'a> {
         Self { general: None, ..self }.has("NAME")
     }
 
-    /// The value of a key. `form` describes what `is_valid` accepts.
+    /// The value of `key`, if set. If `is_valid` rejects it, the error cites `form` as the expected format.
     pub(super) fn read(
         self,
         key: &str,
@@ -181,7 +181,7 @@ impl<'a> PortLabels<'a> {
         }
     }
 
-    /// The labels with other keys than [`KEYS`]. The port's own come last.
+    /// The labels whose keys are not in [`KEYS`]. Port-specific labels come last, and so override general ones.
     pub(super) fn others(self) -> impl Iterator<Item = (&'a String, &'a Label<'a>)> {
         self.general.into_iter().chain(self.own).flatten().filter(|(key, _)| !KEYS.contains(&key.as_str()))
     }

@@ -10,7 +10,7 @@ use lictor_client::escape;
 use reqwest::Url;
 use std::net::Ipv4Addr;
 
-/// The bytes are read as a stream of events, as a list, and as an inspection.
+/// Fuzzes the engine's responses: decodes the bytes as an event stream, a container list, and a container's inspection.
 pub(crate) fn response(bytes: &[u8]) -> Verdict {
     let signals = event_signals(bytes, usize::MAX);
     assert_eq!(signals, event_signals(bytes, 7), "events do not depend on the chunks");
@@ -33,7 +33,7 @@ fn event_signals(bytes: &[u8], chunk_size: usize) -> Option<Vec<Option<u8>>> {
     Some(signals)
 }
 
-/// No label changes an instance's owner, the route of its requests, or the host of its check.
+/// Asserts that no label can change an instance's container ID, the URL path of requests about it, or its check's host.
 fn check_instances(settings: &Settings, inspection: &Inspection) {
     let container = convert(settings, inspection);
     for instance in container.instances {

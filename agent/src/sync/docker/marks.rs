@@ -1,7 +1,7 @@
 //! Recognizes a sync's instances among the agent's services.
 //!
-//! An instance's metadata names its source and its container, and the notes of its container's check name the engine and the start.
-//! Further metadata would lower the number of labels that a container may have. Instances of earlier releases have no notes.
+//! An instance's metadata holds the sync's `-source` and the container ID. The engine and the container's start time
+//! are in the notes of the container check (absent in earlier releases), since metadata is limited and labels need it.
 
 use super::Settings;
 use super::checks::container_check_id;
@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-/// The notes of a container's check, in JSON.
+/// The engine and the start time of an instance's container, stored as JSON in the notes of its container check.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Origin {
@@ -23,12 +23,12 @@ pub(super) struct Origin {
     pub(super) started_at: Option<String>,
 }
 
-/// An instance with this sync's source.
+/// A service of the agent whose metadata marks it as registered by a Docker sync with this sync's `-source`.
 pub(super) struct MarkedService<'a> {
     pub(super) service: &'a Service,
     pub(super) container: &'a str,
     pub(super) origin: Option<Origin>,
-    /// Whether it is known to be of this engine.
+    /// Whether the instance is known to belong to this sync's engine.
     pub(super) is_own: bool,
 }
 
@@ -42,12 +42,12 @@ pub(super) struct AgentState {
 }
 
 impl AgentState {
-    /// The IDs of the containers of all instances with this sync's source.
+    /// The container IDs of all instances that are marked with this sync's `-source`.
     pub(super) fn containers(&self, settings: &Settings) -> BTreeSet<&str> {
         self.services.values().filter_map(|service| container_of(service, settings)).collect()
     }
 
-    /// By lower-case ID.
+    /// The instances that are marked with this sync's `-source`, by lower-case ID.
     pub(super) fn marked(
         &self,
         settings: &Settings,
@@ -62,7 +62,7 @@ impl AgentState {
             let is_own = match &origin {
                 _ if settings.source.is_some() => true,
                 Some(origin) if origin.engine == engine => true,
-                // This engine under a former name. A copy of its machine has the same containers at another address.
+                // The engine may have been renamed. A cloned machine has the same containers too, but another address.
                 Some(_) => {
                     inventory.was_present(container)
                         && (settings.internal || settings.ip.is_none_or(|ip| service.address == ip.to_string()))
@@ -83,10 +83,10 @@ impl AgentState {
     }
 }
 
-/// The ID of a service's container, if it has this sync's source.
+/// The container ID in a service's metadata, if the service is marked with this sync's `-source`.
 fn container_of<'a>(Service { id, meta, .. }: &'a Service, settings: &Settings) -> Option<&'a str> {
     let container = meta.get(CONTAINER_KEY)?;
     let is_marked = meta.get(EXTERNAL_SOURCE_KEY)? == EXTERNAL_SOURCE && *meta.get(SOURCE_KEY)? == settings.source();
-    // Any client of the agent can write marks, and both IDs become parts of URLs.
+    // Validate both IDs: any client of the agent can write this metadata, and the IDs become parts of URLs.
     (is_marked && is_container_id(container) && is_instance_id(id)).then_some(container)
 }

@@ -1,7 +1,7 @@
 //! Computes the writes that make the agent's services equal to the containers.
 //!
-//! The agent shows neither the definition of a check nor the token of a registration. So each instance is sent once after
-//! a start and after a change of the token. The agent writes nothing to the catalog for one that is unchanged.
+//! The agent's API shows neither a check's definition nor a registration's token. So each instance is registered again
+//! when the sync starts or its token changes. That causes no catalog write if the instance is unchanged.
 
 use super::Settings;
 use super::checks::{Health, container_check_id, service_check_id};
@@ -23,16 +23,16 @@ const RETRY_DELAY: Duration = Duration::from_secs(4);
 const SHORT_TTL: Duration = Duration::from_secs(30);
 const ENDLESS_TTL: Duration = Duration::from_hours(87_600);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(8);
-/// A check's first run usually comes before the program listens. For this time, it is repeated ahead of its interval.
+/// For this long after an instance changes, its failing check is rerun early, as its program may be starting.
 const STARTUP_PERIOD: Duration = Duration::from_secs(10);
-/// Maximum number of such runs in one plan.
+/// Maximum number of `RunCheck` writes in one plan.
 const RUNS_MAX: usize = 16;
-/// How often an instance is sent again while its check of the node's address fails, since that address may have changed.
+/// How often an instance is registered again while its check of the node's address fails, in case that address changed.
 const ADDRESS_INTERVAL: Duration = Duration::from_secs(30);
-/// How long an instance in maintenance outlasts its container, so that a replacement keeps the maintenance.
+/// How long an instance in maintenance stays after its container is removed, so that a replacement inherits the mode.
 const REPLACEMENT_TIME: Duration = Duration::from_secs(10);
 
-/// One request to the agent. Those that take traffic away sort first.
+/// One request to the agent. Writes that take an instance out of service sort first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Write {
     pub(super) action: Action,
@@ -44,7 +44,7 @@ pub(super) struct Write {
 pub(super) enum Action {
     Deregister,
     SetHealth(Health),
-    /// Removes the check that the labels define, and so its status.
+    /// Removes the check that the labels define, which discards its status.
     RemoveCheck,
     Register(Registration),
     RunCheck,
@@ -53,9 +53,9 @@ pub(super) enum Action {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Registration {
     pub(super) instance: Rc<Instance>,
-    /// The address in its check; `None` if the agent inserts its own.
+    /// The address that the instance's check connects to; `None` if the agent fills in the node's address.
     pub(super) target: Option<IpAddr>,
-    /// The first statuses of its two checks. A check that exists keeps its status.
+    /// The initial status of the container check; `status` is that of the other check. Existing checks keep theirs.
     pub(super) health: Health,
     pub(super) status: Option<Status>,
     pub(super) origin: Origin,
@@ -93,7 +93,7 @@ impl Registration {
     }
 }
 
-/// What the agent has accepted for one ID.
+/// The registration and the health that the sync last wrote successfully for one instance.
 #[derive(Default)]
 struct Record {
     registration: Option<Registration>,
@@ -101,7 +101,7 @@ struct Record {
     registered_at: Instant,
     health: Option<Health>,
     reported_at: Instant,
-    /// The last change of the definition or the health.
+    /// When the instance's definition or health last changed.
     changed_at: Instant,
 }
 
@@ -112,14 +112,14 @@ struct Failure {
 
 #[derive(Default)]
 pub(super) struct Mirror {
-    /// By lower-case ID.
+    /// What was last written for each instance, by lower-case ID.
     records: BTreeMap<String, Record>,
     failures: BTreeMap<Write, Failure>,
     token_version: u64,
 }
 
 impl Mirror {
-    /// The agent writes an instance to the catalog with the token that registered it, which may soon be deleted.
+    /// After a token change, schedules all registrations again, since the agent keeps using the old token for them.
     pub(super) fn set_token_version(&mut self, version: u64) {
         if std::mem::replace(&mut self.token_version, version) == version {
             return;
@@ -128,7 +128,7 @@ impl Mirror {
         self.failures.values_mut().for_each(|failure| failure.retry_at = Instant::default());
     }
 
-    /// The writes that are due. They are independent of each other, and may make further ones necessary.
+    /// Computes the writes that are due. They can run concurrently, and may make further writes necessary.
     pub(super) fn plan(
         &mut self,
         now: Instant,
@@ -147,7 +147,7 @@ impl Mirror {
             writes.push(Write { action: Action::Deregister, id: id.to_owned() });
         }
 
-        // The time for a replacement begins again after the engine has failed.
+        // Restart `REPLACEMENT_TIME` for an instance that is no longer in `drained`, as after a failure of the engine.
         for (key, record) in &mut self.records {
             if record.health == Some(Health::Removed)
                 && !assignment.drained.iter().any(|(id, _)| id.eq_ignore_ascii_case(key))
@@ -169,13 +169,13 @@ impl Mirror {
 
         writes.sort();
         writes.truncate(writes.partition_point(|write| write.action != Action::RunCheck) + RUNS_MAX);
-        // A failure is reported for as long as its instance needs a write, even if that is another write by now.
+        // Keep reporting a failure while its instance needs any write, even a different one from the one that failed.
         self.failures.retain(|failed, _| writes.iter().any(|write| write.id == failed.id));
         writes.retain(|write| self.failures.get(write).is_none_or(|failure| failure.retry_at <= now));
         writes
     }
 
-    /// Returns whether the write has changed what the sync had sent before.
+    /// Records the result of a write. Returns whether it succeeded and differed from what the sync had sent before.
     pub(super) fn complete(&mut self, now: Instant, write: &Write, result: Result<(), ClientError>) -> bool {
         let kind = std::mem::discriminant(&write.action);
         self.failures.retain(|failed, _| failed.id != write.id || std::mem::discriminant(&failed.action) != kind);
@@ -210,8 +210,8 @@ impl Record {
         let health = claim.container.health;
         let container_check = agent.check(&container_check_id(&instance.id));
         let service_check = agent.check(&service_check_id(&instance.id));
-        // A registration keeps the statuses of its checks, so these go first. Only then are the notes replaced, so that another
-        // process can continue after any step.
+        // Registering keeps the statuses of existing checks, so outdated ones are reset first. The notes, which reveal
+        // that they are outdated, are replaced last, so that another sync process can resume after any step.
         if claim.has_outdated_health && container_check.is_some_and(|check| check.status != Status::Critical) {
             return vec![Action::SetHealth(Health::Stopped)];
         }
@@ -247,7 +247,7 @@ impl Record {
         } else if is_failing && now.since(self.changed_at) < STARTUP_PERIOD {
             actions.push(Action::RunCheck);
         }
-        // An outdated registration must not begin to pass.
+        // Never set the container check to passing while the registration is outdated.
         if let Some(check) = container_check
             && (is_registered || health != Health::Running)
         {
@@ -265,11 +265,11 @@ impl Record {
 
     fn initial_status(&self, Claim { instance, origin, .. }: &Claim<'_>, agent: &AgentState) -> Option<Status> {
         if agent.services.get(&instance.id.to_lowercase()).is_some_and(|service| instance.can_adopt(service)) {
-            // Registrator's instance may have no check. It stays in service until the new one has run.
+            // An instance adopted from registrator may lack a check. It stays in service until its new check has run.
             return Some(Status::Passing);
         }
         if self.registration.as_ref().is_some_and(|sent| sent.instance == *instance && sent.origin == *origin) {
-            // The agent may have removed it because it was critical.
+            // The agent may have removed the instance for being critical, so the label's initial status must not apply.
             return None;
         }
         instance.check.as_ref()?.initial_status

@@ -34,7 +34,7 @@ pub(crate) struct Settings {
     pub(crate) internal: bool,
     pub(crate) tags: Vec<String>,
     pub(crate) tag_labels: Vec<String>,
-    /// If it is given, it alone decides which instances are this sync's.
+    /// The `-source` flag. If set, every instance marked with it belongs to this sync, whichever engine it came from.
     pub(crate) source: Option<String>,
     pub(crate) no_tcp_check: bool,
     pub(crate) critical_when_stopped: bool,

@@ -6,12 +6,12 @@ use serde::{Deserialize, Deserializer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
-/// Maximum size of an event in bytes. It repeats the labels of its container.
+/// Maximum size of an event in bytes. An event includes all labels of its container.
 const EVENT_SIZE_MAX: usize = 1 << 20;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum DecodeError {
-    /// Without serde's message, which could quote a container's environment.
+    /// Invalid JSON at this column. serde's message is omitted, since it could quote a container's environment.
     #[error("its response is not in the format of Docker's API, at column {0}")]
     Format(usize),
 }
@@ -78,7 +78,7 @@ pub(super) struct HostConfig {
 #[derive(Default, Deserialize, PartialEq)]
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct NetworkSettings {
-    /// By `port/protocol`.
+    /// The host bindings of each container port, keyed by `port/protocol`.
     #[serde(deserialize_with = "nullable")]
     pub(super) ports: BTreeMap<String, Option<Vec<Binding>>>,
     #[serde(deserialize_with = "nullable")]
@@ -117,14 +117,15 @@ impl Network {
 }
 
 impl Inspection {
-    /// The address in the network that it was created in, or else in the first by name. Podman reports only `bridge` as the mode.
+    /// The container's address in the network that it was created in, or else in the first network by name. Podman
+    /// reports only `bridge` as the network mode.
     pub(super) fn default_address(&self) -> Option<IpAddr> {
         let mode = self.host_config.network_mode.as_str();
         let is_initial = |name: &str, network: &Network| match mode {
             "" | "default" | "bridge" => matches!(name, "bridge" | "podman"),
             _ => name == mode || (mode.len() >= 12 && network.id.starts_with(mode)),
         };
-        // Swarm's tasks name no initial network, and `ingress` carries only published ports.
+        // Swarm tasks name no initial network. Skip their `ingress` network, which carries only published ports.
         let is_usable =
             |name: &str, network: &Network| network.address().is_some() && (name != "ingress" || name == mode);
         let networks = self.network_settings.networks.iter().filter(|(name, network)| is_usable(name, network));
@@ -143,8 +144,8 @@ pub(super) struct Info {
 }
 
 impl Info {
-    /// Machines from one image share an ID, and the engines of one machine a name. Podman sends another ID each time, which a
-    /// `second` response shows.
+    /// Derives the engine's identity from its name, ID and root directory: cloned machines share an ID, and one
+    /// machine's engines a name. The ID is omitted if a `second` response has another, as with Podman.
     pub(super) fn identity(&self, second: &Self) -> String {
         let id = if self.id == second.id { &self.id } else { "" };
         format!("{:.64}/{:08x}", self.name, crc32c::crc32c([id, &self.docker_root_dir].concat().as_bytes()))
@@ -170,7 +171,7 @@ struct PortSummary {
     public_port: Option<u16>,
 }
 
-/// The end of a status such as `Up 3 seconds (healthy)`.
+/// Deserializes a status such as `Up 3 seconds (healthy)`, and keeps only the part after `(`.
 fn without_uptime<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
     let status = String::deserialize(from)?;
     Ok(status.split_once('(').map_or("", |(_, health)| health).to_owned())
@@ -197,14 +198,14 @@ pub(super) struct Attributes {
     pub(super) signal: String,
 }
 
-/// Splits a stream into events, which are one on each line.
+/// Decodes the engine's event stream, which has one JSON event per line.
 #[derive(Default)]
 pub(super) struct EventDecoder {
     line: Vec<u8>,
 }
 
 impl EventDecoder {
-    /// The events that end in this chunk.
+    /// Consumes a chunk of the stream, and returns the events that it completes.
     pub(super) fn push(&mut self, chunk: &[u8]) -> Result<Vec<Event>, DecodeError> {
         let mut events = Vec::new();
         for part in chunk.split_inclusive(|byte| *byte == b'\n') {
@@ -212,7 +213,7 @@ impl EventDecoder {
                 self.line.extend_from_slice(part);
             }
             if part.ends_with(b"\n") {
-                // An event repeats its container's labels. If it ended the stream, those of other containers would be lost.
+                // Skip an event that huge labels have made too large. An error would lose other containers' events.
                 if self.line.len() <= EVENT_SIZE_MAX {
                     events.push(decode(&self.line)?);
                 }
@@ -223,7 +224,7 @@ impl EventDecoder {
     }
 }
 
-/// The number of a signal in a Linux container. The sync's own system may number them differently.
+/// Parses a signal's name or number, using Linux's numbering even if the sync runs on another system.
 pub(super) fn signal_number(signal: &str) -> Option<u8> {
     const NAMES: &str = "HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT STOP \
                          TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS";

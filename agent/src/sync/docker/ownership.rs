@@ -28,15 +28,15 @@ impl Instance {
         self.id == service.id && self.name == service.name && self.port == service.port && service.kind.is_empty()
     }
 
-    /// Whether a service is this instance as registrator has left it, which often has a wrong address.
+    /// Whether `service` is registrator's registration of this instance. The address may differ, as it is often wrong.
     pub(super) fn can_adopt(&self, service: &Service) -> bool {
         !service.meta.contains_key(EXTERNAL_SOURCE_KEY)
             && self.has_identity_of(service)
             && (!self.is_self_declared || self.address_text() == service.address)
     }
 
-    /// Whether an instance with the same ID, whose engine is another or unknown, was that of this container's predecessor. Two engines
-    /// cannot publish one address and port.
+    /// Whether this instance replaces a service with the same ID whose engine is different or unknown. Matching
+    /// addresses and ports show that, since two engines cannot publish the same address and port.
     fn succeeds(&self, settings: &Settings, MarkedService { service, origin, .. }: &MarkedService<'_>) -> bool {
         self.name == service.name
             && self.address_text() == service.address
@@ -68,26 +68,26 @@ pub(super) enum ClaimError {
     NoNodeAddress,
 }
 
-/// An instance whose ID belongs to its container.
+/// A container's claim to an instance ID, with the instance to register under that ID.
 #[derive(Clone)]
 pub(super) struct Claim<'a> {
     container_id: &'a str,
     pub(super) container: &'a Container,
     pub(super) instance: Rc<Instance>,
     pub(super) origin: Origin,
-    /// Whether the statuses at the agent are those of an earlier start, or of another container.
+    /// Whether the check statuses at the agent are from an earlier start of the container, or from another container.
     pub(super) has_outdated_health: bool,
-    /// If not, only the health of an earlier registration is updated.
+    /// Whether the instance may be registered. If not, only the health of its existing registration is updated.
     pub(super) can_register: bool,
 }
 
 #[derive(Default)]
 pub(super) struct Assignment<'a> {
-    /// By lower-case ID.
+    /// The accepted claims, by lower-case instance ID.
     pub(super) claims: BTreeMap<String, Claim<'a>>,
     /// The IDs of the instances to deregister.
     pub(super) obsolete: Vec<&'a str>,
-    /// Instances in maintenance that no container serves, and why. They stay, so that the maintenance does.
+    /// Instances in maintenance that no container serves, each with the reason. They stay registered to keep that mode.
     pub(super) drained: Vec<(&'a str, Health)>,
     pub(super) problems: BTreeSet<String>,
 }
@@ -103,7 +103,7 @@ pub(super) fn assign<'a>(
     let mut assigner = Assigner { settings, inventory, agent, marked, listeners: listeners(inventory), assignment };
     for mut claim in assigner.candidates(engine) {
         let mut result = assigner.claim(claim.clone());
-        // A renamed container has kept this default ID, or another engine's sync has the same host name.
+        // Retry with the container's ID as prefix: a renamed container or another engine's sync has this default ID.
         if let (Err(ClaimError::Duplicate(_) | ClaimError::ForeignEngine), Some(suffix)) =
             (&result, &claim.instance.id_suffix)
         {
@@ -131,7 +131,7 @@ struct Assigner<'s, 'a> {
 }
 
 impl<'a> Assigner<'_, 'a> {
-    /// The instances of all containers. Those that are registered come first, and so keep their IDs.
+    /// A claim for each instance of each container. Registered instances come first, so that they keep their IDs.
     fn candidates(&mut self, engine: &str) -> Vec<Claim<'a>> {
         let mut registered = BTreeMap::<_, Vec<_>>::new();
         for marked in self.marked.values().filter(|marked| marked.is_own) {
@@ -169,7 +169,7 @@ impl<'a> Assigner<'_, 'a> {
         known
     }
 
-    /// A new instance takes the ID of a drained one with its container's name, which may begin with a former host name.
+    /// Gives a new instance the ID of one in maintenance with the same container name and port, whatever the host name.
     fn with_drained_id(&self, container: &Container, instance: &Rc<Instance>) -> Rc<Instance> {
         let mut instance = Rc::clone(instance);
         if let Some(suffix) = &instance.id_suffix {
@@ -182,11 +182,11 @@ impl<'a> Assigner<'_, 'a> {
         instance
     }
 
-    /// `Ok` without a claim means that a later comparison decides.
+    /// Accepts or rejects a claim. Returns `Ok` without adding it if the decision must wait for a later reconciliation.
     fn claim(&mut self, mut claim: Claim<'a>) -> Result<(), ClaimError> {
         let key = claim.instance.id.to_lowercase();
         if let Some(earlier) = self.assignment.claims.get(&key) {
-            // Of two containers with one name, one is gone, which its inspection will show.
+            // If two containers have the same name, one has been removed, which its next inspection will show.
             let is_replaced =
                 earlier.container_id != claim.container_id && earlier.container.name == claim.container.name;
             return if is_replaced { Ok(()) } else { Err(ClaimError::Duplicate(earlier.container.name.clone())) };
@@ -200,7 +200,7 @@ impl<'a> Assigner<'_, 'a> {
                 return Err(ClaimError::ForeignEngine);
             }
             let is_replacement = marked.container != claim.container_id;
-            // The former instance is removed first, so that neither it nor its checks outlive their container.
+            // Wait for the old instance's deregistration, so that neither it nor its checks outlive their container.
             if is_replacement && !self.agent.is_in_maintenance(&key) {
                 return Ok(());
             }
@@ -226,7 +226,7 @@ impl<'a> Assigner<'_, 'a> {
                 .map_or(ClaimError::ForeignService, ClaimError::ForeignSource));
         }
 
-        // The ID `web:1` would take the first check of the service `web`.
+        // Check IDs can collide: `service:web:1` is both the check of the instance `web:1` and the first one of `web`.
         for id in [container_check_id(&key), service_check_id(&key)] {
             if agent.check(&id).is_some_and(|check| folded(&check.service) != key) {
                 return Err(ClaimError::ForeignCheck(id));
@@ -242,7 +242,7 @@ impl<'a> Assigner<'_, 'a> {
             None if instance.check_needs_node_address() => Err(ClaimError::NoNodeAddress),
             _ => Ok(()),
         };
-        // That the node's address is unknown is no reason to remove a correct registration.
+        // While the node's address is unknown, keep an existing registration that is correct.
         claim.can_register = result.is_ok();
         if claim.can_register || service.is_some_and(|service| instance.equals(service)) {
             self.assignment.claims.insert(key, claim);
@@ -250,7 +250,7 @@ impl<'a> Assigner<'_, 'a> {
         result
     }
 
-    /// Decides on the instances that no container has claimed.
+    /// Classifies each unclaimed instance as another engine's, drained or obsolete, and returns the assignment.
     fn finish(self) -> Assignment<'a> {
         let Self { inventory, agent, marked, mut assignment, .. } = self;
         for (key, MarkedService { service, container, origin, is_own }) in marked {
@@ -273,14 +273,14 @@ impl<'a> Assigner<'_, 'a> {
     }
 }
 
-/// The instance with the ID and the network that it has among its container's `services`. Their defaults change with the names of
-/// the container and the host, and with further networks.
+/// If the instance is among its container's registered `services`, returns it with the ID and address it has there. The
+/// defaults would change when the container or the host is renamed, or a network is added.
 fn as_registered(container: &Container, instance: &Rc<Instance>, services: &[&Service]) -> Option<Rc<Instance>> {
     let has_former_id = |service: &Service| {
         instance.id_suffix.as_ref().is_some_and(|suffix| service.id.ends_with(suffix))
             && container.instances.iter().all(|other| other.id != service.id)
     };
-    // The first, so that two syncs with different host names keep the same one.
+    // Take the first match, so that two syncs with different host names keep the same service.
     let service = services.iter().find(|service| service.id == instance.id || has_former_id(service))?;
     let mut instance = Rc::clone(instance);
     if instance.id != service.id {
@@ -296,7 +296,7 @@ fn as_registered(container: &Container, instance: &Rc<Instance>, services: &[&Se
     Some(instance)
 }
 
-/// The text is the same for all instances of one engine.
+/// The warning about an instance of another engine. If the engine is known, all its instances share one text.
 fn foreign_instance(id: &str, origin: Option<Origin>) -> String {
     match origin {
         Some(Origin { engine, .. }) => format!(

@@ -41,7 +41,7 @@ impl Location {
     }
 }
 
-/// The ports that clients can reach at a host address of this family.
+/// The container's reachable ports with their locations, preferring host bindings of the IP family `is_ipv6` selects.
 pub(super) fn reachable<'a>(
     settings: &Settings,
     inspection: &'a Inspection,
@@ -72,7 +72,7 @@ pub(super) fn reachable<'a>(
     ports.into_iter().map(|port| (port, location(port.number))).collect()
 }
 
-/// The binding that most clients can use. Docker may publish another port for IPv6 than for IPv4.
+/// Chooses the host binding that most clients can reach. Docker may publish different ports for IPv4 and IPv6.
 fn published_address(settings: &Settings, bindings: &[Binding], is_ipv6: bool) -> Option<SocketAddr> {
     bindings.iter().filter_map(Binding::address).min_by_key(|address| {
         let ip = address.ip();
@@ -80,7 +80,7 @@ fn published_address(settings: &Settings, bindings: &[Binding], is_ipv6: bool) -
     })
 }
 
-/// An address at which the engine listens, and whether for TCP.
+/// A host address at which the engine publishes a port, and whether the protocol is TCP.
 pub(super) type Listener = (SocketAddr, bool);
 
 pub(super) fn listeners(inspection: &Inspection) -> Vec<Listener> {
@@ -92,8 +92,8 @@ pub(super) fn listeners(inspection: &Inspection) -> Vec<Listener> {
     listeners
 }
 
-/// For a port that is published only for the other family: the listener that would get its clients instead. Without that, the
-/// port may work, since Podman and older versions of Docker report one binding for both families.
+/// If a port is published only for the other IP family, returns the listener that would get its clients instead. If no
+/// container has that listener, the port may work: Podman and older Docker report one binding for both families.
 pub(super) fn rival(port: Port<'_>, location: Location, is_ipv6: bool) -> Option<Listener> {
     let Location::Host(mut bound) = location else { return None };
     if !bound.ip().is_unspecified() || bound.is_ipv6() == is_ipv6 {

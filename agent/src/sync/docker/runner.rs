@@ -1,6 +1,6 @@
 //! Runs the sync. Several tasks read the engine, and one loop compares it with the agent and writes.
 //!
-//! None of them waits for another, so a container whose inspection hangs delays no other container.
+//! No task waits for another, so a container whose inspection hangs delays no other container.
 
 use super::Settings;
 use super::agent;
@@ -27,9 +27,9 @@ use tokio::time::{sleep, timeout};
 const INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 const IDENTITY_INTERVAL_MAX: Duration = Duration::from_secs(300);
-/// Time from a comparison that led to writes to the next one.
+/// The delay of the next comparison of containers and services, after a comparison that led to writes.
 const FOLLOW_UP_DELAY: Duration = Duration::from_millis(400);
-/// Changes within this time share one comparison.
+/// The delay before each comparison of containers and services, so that changes in quick succession are batched.
 const BATCH_DELAY: Duration = Duration::from_millis(20);
 /// Maximum numbers of concurrent requests.
 const INSPECTIONS_MAX: usize = 16;
@@ -53,7 +53,7 @@ struct Runner<'a, A> {
     needs_comparison: Notify,
 }
 
-/// Runs until a signal, and leaves all instances registered.
+/// Runs the sync until a signal arrives, and leaves all instances registered.
 pub(crate) async fn run(
     client: &impl Agent,
     engine: &Engine,
@@ -94,7 +94,7 @@ impl<A: Agent> Runner<'_, A> {
 
     async fn read_events(&self) -> Result<(), EngineError> {
         let mut subscription = self.engine.subscribe().await?;
-        // Engines do not replay the events before a subscription.
+        // Inspect every container, since engines do not replay the events from before a subscription.
         self.inventory.borrow_mut().inspect_all(now());
         self.needs_list.notify_one();
         while let Some(events) = self.engine.next_events(&mut subscription).await? {
@@ -156,7 +156,7 @@ impl<A: Agent> Runner<'_, A> {
         }
     }
 
-    /// Succeeds only once, so that the instances stay this sync's if the engine is renamed or reset.
+    /// Retries until it has the engine's identity, then keeps it, so a renamed or reset engine keeps its instances.
     async fn identify(&self) -> Infallible {
         let failures = ProblemLog::default();
         let mut backoff = Backoff::new(RETRY_DELAY, IDENTITY_INTERVAL_MAX);
@@ -196,7 +196,7 @@ impl<A: Agent> Runner<'_, A> {
 
     async fn read_agent(&self) -> Result<AgentState, ClientError> {
         let mut state = agent::read(self.client).await?;
-        // This comes last, since a container may appear during any request.
+        // Decide this after the other requests, since a container that needs the address may appear during them.
         let needs_address = needs_node_address(self.settings, &self.inventory.borrow());
         if needs_address {
             state.address = agent::node_address(self.client).await?;
@@ -236,7 +236,7 @@ impl<A: Agent> Runner<'_, A> {
     }
 }
 
-/// The steps that prepare the registration of a restarted container follow each other at once.
+/// The delay of the next comparison after `write`. Zero for the steps that reset a restarted container's checks.
 const fn follow_up_delay(write: &Write) -> Duration {
     match write.action {
         Action::SetHealth(Health::Stopped) | Action::RemoveCheck => Duration::ZERO,

@@ -1,4 +1,4 @@
-//! `-tag-labels`: which instance of a container gets its labels. A router sends requests to each instance that has them.
+//! `-tag-labels`: copies container labels into tags of only one instance, since a router uses every instance with them.
 
 use super::Settings;
 use super::labels::LabelError;
@@ -21,19 +21,19 @@ impl<'a> TagLabels<'a> {
         self.0.iter().map(|(name, value)| name.len() + 1 + value.len()).sum()
     }
 
-    /// The lowest of the `registered` ports that a `server.port` names, or else the lowest of all. TCP comes first.
+    /// Chooses the port whose instance gets the tags. Prefers one named by `server.port`, then TCP, then the lowest.
     pub(super) fn recipient<'p>(&self, registered: &Ports<'p>) -> Option<Port<'p>> {
         let named = self.0.iter().filter_map(|(name, value)| find(server_port(name, value)?, registered));
         let named: Vec<_> = named.map(|(port, _)| port).collect();
-        // A port on loopback is refused unless the node is there too.
+        // Avoid ports on loopback, which are registered only if the node's address is on loopback too.
         let is_on_loopback =
             |port: &Port<'p>| matches!(registered[port], Location::Host(bound) if bound.ip().is_loopback());
         registered.keys().copied().min_by_key(|port| (!named.contains(port), !port.is_tcp(), is_on_loopback(port)))
     }
 
-    /// The tags for an instance at `location`. Traefik connects to `server.port` at the instance's address, so a port inside the
-    /// container is replaced with the published one. Any other may belong to another container, unless this one uses the host's
-    /// network.
+    /// The tags for an instance at `location`. Traefik connects to `server.port` at the instance's address, so a
+    /// container port in that label is replaced with the published one. An unpublished port is an error, since it may
+    /// belong to another container, unless this container uses the host's network.
     pub(super) fn tags(
         &self,
         location: Location,
@@ -64,7 +64,7 @@ fn server_port(name: &str, value: &str) -> Option<Port<'static>> {
     Some(Port { number: value.parse().ok()?, protocol })
 }
 
-/// A number that is a published port means that one, since Traefik would connect to it.
+/// Finds `wanted` among the published host ports, where Traefik would connect, and else among the container's ports.
 fn find<'p>(wanted: Port<'_>, ports: &Ports<'p>) -> Option<(Port<'p>, Location)> {
     let mut candidates =
         ports.iter().map(|(port, location)| (*port, *location)).filter(|(port, _)| port.protocol == wanted.protocol);

@@ -1,4 +1,4 @@
-//! The annotations of consul-k8s.
+//! Parses the annotations of a Kubernetes Service, which have the same names as for consul-k8s.
 
 use super::Settings;
 use super::objects::{ANNOTATION, Port, Service};
@@ -17,11 +17,11 @@ pub(super) enum AnnotationError {
     TooLarge,
 }
 
-/// The annotations of a Service. The default takes the place of a wrong one.
+/// The parsed annotations of a Service. An invalid annotation is replaced by its default.
 pub(super) struct Annotations<'a> {
     pub(super) is_synced: bool,
     pub(super) name: Option<&'a str>,
-    /// Without one, `number` applies.
+    /// The Service port to register. If `None`, the port is `number`.
     pub(super) port: Option<&'a Port>,
     pub(super) number: u16,
     pub(super) weight: u16,

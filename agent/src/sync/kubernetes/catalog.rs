@@ -1,4 +1,4 @@
-//! Reads and writes the sync's node.
+//! Reads and writes the catalog node on which the sync registers all its instances.
 
 use super::Settings;
 use super::cluster::ClusterId;
@@ -46,7 +46,7 @@ struct Node {
     address: String,
     #[serde(default, deserialize_with = "nullable")]
     meta: BTreeMap<String, String>,
-    /// Written back unchanged, with the index for check-and-set.
+    /// The node's remaining fields, which are written back unchanged. They include the index for check-and-set.
     #[serde(flatten)]
     other_fields: BTreeMap<String, Value>,
 }
@@ -54,7 +54,7 @@ struct Node {
 pub(super) struct Catalog<'a, A> {
     pub(super) client: &'a A,
     pub(super) settings: &'a Settings,
-    /// The lock's sequencer, once it is held. With it, the servers refuse the writes of a former holder.
+    /// The lock's sequencer (a fencing token), once held. With it, the servers refuse a former holder's writes.
     pub(super) sequencer: Option<&'a str>,
 }
 
@@ -89,7 +89,7 @@ impl<A: Agent> Catalog<'_, A> {
         self.write_one(json!({"Node": {"Verb": "cas", "Node": node}}).to_string()).await
     }
 
-    /// The node's instances, and whether the token hides some. Also corrects the node's own check.
+    /// Reads the node's instances, and whether ACLs hid some. Also creates or deletes the node's session check.
     pub(super) async fn refresh(&self) -> Result<(BTreeMap<String, Row>, bool), CatalogError> {
         let (found, is_filtered) =
             self.get::<Option<NodeServices<Vec<Row>, Node>>>("/v1/catalog/node-services/").await?;
@@ -125,7 +125,7 @@ impl<A: Agent> Catalog<'_, A> {
         Ok((rows, is_filtered))
     }
 
-    /// Sends a transaction. Returns the errors by the number of their operation; without any, it was applied.
+    /// Sends a transaction. Returns its errors by operation index; if there are none, it was applied.
     pub(super) async fn write(&self, operations: &[&str]) -> Result<BTreeMap<usize, String>, CatalogError> {
         let fence = self.sequencer.map(|sequencer| ("sequencer", sequencer.to_owned()));
         let body = format!("[{}]", operations.join(",")).into_bytes();
@@ -143,7 +143,7 @@ impl<A: Agent> Catalog<'_, A> {
         self.write(&[&operation]).await?.pop_first().map_or(Ok(()), |(_, error)| Err(CatalogError::Refused(error)))
     }
 
-    /// The result, and whether it is filtered.
+    /// Reads the sync's node from the endpoint `path`. Also returns whether ACLs filtered the result.
     async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<(T, bool), ClientError> {
         let request = Request::get(path).key(&self.settings.node).query("consistent", "");
         let response = self.client.send(request).await?.success()?;

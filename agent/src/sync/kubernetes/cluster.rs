@@ -8,9 +8,9 @@ use lictor_cloud::k8s::Cluster;
 use std::collections::BTreeMap;
 
 pub(super) const NODES: &str = "api/v1/nodes";
-/// Selects the API server's own Service, and little else, so that a list costs nothing.
+/// A field selector that matches little but the API server's own Service, so that a list request is cheap.
 const OWN: &str = "metadata.name=kubernetes";
-/// The keys of a [`ClusterId`] in the meta of the sync's node. Earlier releases know only the second.
+/// The keys of a [`ClusterId`] in the metadata of the sync's node. Earlier releases know only `SERVICE_KEY`.
 const NAMESPACE_KEY: &str = "external-k8s-cluster-uid";
 const SERVICE_KEY: &str = "external-k8s-cluster";
 
@@ -33,7 +33,7 @@ fn path(group: &str, scope: &str, kind: &str) -> String {
     if scope == ALL { format!("{group}/{kind}") } else { format!("{group}/namespaces/{scope}/{kind}") }
 }
 
-/// The scopes to watch: all namespaces at once, or with Roles each allowed one. At least one can be read.
+/// The scopes to watch: `ALL` if RBAC permits that, or else each configured namespace. Fails if none can be read.
 pub(super) async fn scopes(cluster: &Cluster, settings: &Settings) -> Result<Vec<String>, ReadError> {
     let mut error = match check_scope(cluster, ALL).await {
         Err(error) if error.cause.is_forbidden() => error,
@@ -59,11 +59,11 @@ async fn check_scope(cluster: &Cluster, scope: &str) -> Result<(), ReadError> {
 }
 
 pub(super) async fn may_read_nodes(cluster: &Cluster) -> bool {
-    // After another failure, the watch retries.
+    // Only a 403 means no. After any other failure, the watch of the Nodes retries.
     !cluster.select(NODES, OWN, |_| ()).await.is_err_and(|error| error.is_forbidden())
 }
 
-/// The UIDs that identify a cluster, as far as they may be read.
+/// The UIDs that identify a Kubernetes cluster. Each is `None` if the sync may not read it.
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct ClusterId {
     /// The UID of the namespace `kube-system`, which cannot be deleted.
@@ -84,7 +84,7 @@ impl ClusterId {
         Self { namespace, service }
     }
 
-    /// Keeps the parts that this sync may not read.
+    /// Writes the known UIDs into a node's metadata, and leaves the keys of unknown ones unchanged.
     pub(super) fn write_to(&self, meta: &mut BTreeMap<String, String>) {
         for (key, uid) in [(NAMESPACE_KEY, &self.namespace), (SERVICE_KEY, &self.service)] {
             if let Some(uid) = uid {
@@ -93,7 +93,7 @@ impl ClusterId {
         }
     }
 
-    /// Whether this is the cluster that `owner` names, if it names one. `None` if they have no part in common.
+    /// Whether `owner` is this cluster, or is empty. `None` if the two IDs have no kind of UID in common to compare.
     pub(super) fn matches(&self, owner: &Self) -> Option<bool> {
         let compare = |own: &Option<String>, other: &Option<String>| Some(own.as_ref()? == other.as_ref()?);
         let by_uid = compare(&self.namespace, &owner.namespace).or_else(|| compare(&self.service, &owner.service));

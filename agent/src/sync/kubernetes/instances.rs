@@ -1,4 +1,4 @@
-//! The instances of one Service, with the names of consul-k8s.
+//! Converts one Kubernetes Service into catalog instances, named as consul-k8s names them.
 
 use super::annotations::Annotations;
 use super::objects::{
@@ -17,9 +17,9 @@ const SERVICE: &str = "external-k8s-service";
 
 #[derive(Clone, Copy)]
 pub(super) struct Nodes<'a> {
-    /// As they were last seen.
+    /// The Kubernetes Nodes, as last seen.
     pub(super) objects: &'a BTreeMap<Key, Node>,
-    /// Why they may have changed since.
+    /// The error of the Nodes' watch, if it has failed. `objects` may then be outdated.
     pub(super) error: Option<&'a str>,
 }
 
@@ -29,7 +29,7 @@ impl<'a> Nodes<'a> {
     }
 }
 
-/// A service as the catalog reads and writes it.
+/// A service instance in the JSON form of the catalog's API.
 #[derive(Clone, Debug, Default, Hash, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Registration {
@@ -37,7 +37,7 @@ pub(super) struct Registration {
     pub(super) id: String,
     pub(super) service: String,
     pub(super) address: String,
-    /// The address of the second family, if it has two.
+    /// The address in the second IP family, for a dual-stack instance.
     #[serde(default, deserialize_with = "nullable", skip_serializing_if = "BTreeMap::is_empty")]
     tagged_addresses: BTreeMap<String, TaggedAddress>,
     #[serde(default)]
@@ -60,7 +60,7 @@ impl Registration {
         [NAMESPACE, SERVICE].map(|key| self.meta.get(key).cloned().unwrap_or_default()).into()
     }
 
-    /// The output of its check while that fails.
+    /// The output of the instance's check while it is critical.
     pub(super) fn failure(&self) -> &'static str {
         match self.meta.contains_key("external-k8s-ref-name") {
             true => "The pod is not ready, or is terminating",
@@ -76,7 +76,7 @@ impl Registration {
 #[derive(Debug, PartialEq)]
 pub(super) struct Instance {
     pub(super) registration: Registration,
-    /// The state of its check. Nodes have none, nor do addresses whose pods are unknown.
+    /// Whether the instance's check passes. `None` means no check: for Nodes, and for addresses whose pods are unknown.
     pub(super) passes: Option<bool>,
 }
 
@@ -92,18 +92,18 @@ pub(super) enum ServiceError {
     Nodes(String),
 }
 
-/// A Service that cannot be converted. Its instances stay as they are while their addresses serve.
+/// Why a Service cannot be converted. Its existing instances stay unchanged while their addresses still serve.
 #[derive(Debug)]
 pub(super) struct Skip {
     pub(super) error: ServiceError,
-    /// `None` if they are unknown.
+    /// The Service's addresses that still serve; `None` if they are unknown.
     pub(super) serving: Option<BTreeSet<String>>,
 }
 
-/// An address of a Service.
+/// An address at which a Service is reached: that of a pod or a Node, or an external one.
 struct Target<'a> {
     address: &'a str,
-    /// The address of the same pod or node in the Service's second family.
+    /// The address of the same pod or node in a dual-stack Service's second IP family.
     second_address: Option<&'a str>,
     kind: TargetKind<'a>,
     passes: Option<bool>,
@@ -131,7 +131,7 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// The number of a port of the Service at this address.
+    /// The port number at which the Service's `port` is reached at this address.
     fn number(&self, port: &Port) -> Option<u16> {
         let number = match self.kind {
             TargetKind::External => port.port,
@@ -162,12 +162,12 @@ pub(super) fn convert(
         return Err(Skip { error: ServiceError::Reserved, serving: Some(BTreeSet::new()) });
     }
 
-    // An endpoint is listed twice while it moves between slices, and a new pod can have the address of one that ends.
+    // Sort so that deduplication keeps the passing one: endpoints move between slices, and pods reuse addresses.
     targets.sort_by_key(|target| (target.address, target.passes == Some(false)));
     let mut instances: Vec<_> = targets.iter().filter_map(|target| template.instance(target)).collect();
     instances.dedup_by(|later, first| later.registration.address == first.registration.address);
 
-    // The slices follow a renamed port only after its Service.
+    // After a port is renamed, the slices lag behind the Service. Keep the existing instances meanwhile.
     if let Some(port) = template.port
         && instances.is_empty()
         && !targets.is_empty()
@@ -179,12 +179,12 @@ pub(super) fn convert(
     Ok(instances)
 }
 
-/// A dual-stack Service has slices for each family. A pod or node that is in both is one instance.
+/// Merges the IPv4 and IPv6 targets of the same pod or node, which a dual-stack Service lists in separate slices.
 fn merge_families(targets: Vec<Target<'_>>, primary_family: Family) -> Vec<Target<'_>> {
     let (mut primary, mut others): (Vec<_>, Vec<_>) =
         targets.into_iter().partition(|target| Family::of(target.address) == Some(primary_family));
 
-    // Of two addresses, a later one replaces an earlier one. So the serving ones come last.
+    // The map below keeps the last address of each pod or node, so sort the passing addresses last.
     others.sort_by_key(|target| (target.passes, target.address));
     let second_addresses =
         BTreeMap::from_iter(others.iter().filter_map(|target| Some((target.owner()?, target.address))));
@@ -213,7 +213,7 @@ fn targets<'a>(
         Ok(of_ips.flat_map(|slice| slice.endpoints.iter().map(|endpoint| (endpoint, &slice.ports[..]))))
     };
     let external = |addresses: Vec<&'a String>| -> Result<Vec<_>, ServiceError> {
-        // Only a Service without a selector has no slice of addresses. Its backends are unknown.
+        // Only a Service without a selector lacks a slice of IP addresses. Its health is unknown, so it gets no check.
         let has_slice = slices.iter().copied().flatten().any(|slice| slice.address_type != "FQDN");
         let passes = has_slice.then_some(endpoints()?.any(|(endpoint, _)| endpoint.passes()));
         Ok(addresses.into_iter().map(|address| Target::new(address, TargetKind::External, passes)).collect())
@@ -252,7 +252,7 @@ fn targets<'a>(
 /// What the instances of a Service have in common.
 struct Template<'a> {
     registration: Registration,
-    /// The default one of `ports`. Without one, the port of `registration` applies.
+    /// The default port among `ports`. If `None`, the port of `registration` applies.
     port: Option<&'a Port>,
     ports: &'a [Port],
     nodes: Nodes<'a>,
@@ -277,7 +277,7 @@ impl<'a> Template<'a> {
         Self { registration, port: annotations.port, ports, nodes }
     }
 
-    /// `None` for a pod that lacks the port.
+    /// Builds the instance for `target`; `None` for a pod that lacks the default port.
     fn instance(&self, target: &Target<'_>) -> Option<Instance> {
         let mut row = Registration { address: target.address.to_owned(), ..self.registration.clone() };
         let hash = digest(&SHA1_FOR_LEGACY_USE_ONLY, format!("{}-{}", row.service, row.address).as_bytes());
@@ -305,7 +305,7 @@ impl<'a> Template<'a> {
         Some(Instance { registration: row, passes: target.passes })
     }
 
-    /// The catalog requires that the instance's port is among them. So there are none if it is not.
+    /// The named ports of an instance. Empty unless they include its default port, as the catalog requires.
     fn named_ports(&self, target: &Target<'_>, default: u16) -> Vec<NamedPort> {
         let named = |port: &Port| {
             let number = target.number(port).filter(|number| *number != 0 && !port.name.is_empty())?;

@@ -6,7 +6,7 @@ use super::objects::{Node, Slice, decode};
 use lictor_base::malformed::Verdict;
 use std::collections::BTreeSet;
 
-/// One document is read as a Service, its `EndpointSlice` and the Node `n`.
+/// Fuzzes the conversion into instances, decoding the same bytes as a Service, its `EndpointSlice` and the Node `n`.
 pub(crate) fn objects(bytes: &[u8]) -> Verdict {
     let json = str::from_utf8(bytes).map_err(|error| error.to_string())?;
     let key = (String::new(), "n".to_owned());

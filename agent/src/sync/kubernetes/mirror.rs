@@ -1,4 +1,4 @@
-//! The instances that the node should have, those that it has, and the operations that remove the difference.
+//! Compares the desired instances with those on the sync's catalog node, and computes the operations that align them.
 
 use super::annotations::AnnotationError;
 use super::instances::{Instance, Registration, ServiceError, Skip};
@@ -12,14 +12,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 pub(super) const CHECK_TYPE: &str = "kubernetes-readiness";
-/// The limits of a transaction: its operations, and half of the default size in bytes.
+/// The limits of one transaction: the number of operations, and the size in bytes (half of the servers' default limit).
 const OPERATIONS_MAX: usize = 128;
 const SIZE_MAX: usize = 256 << 10;
 
 /// The ID of an instance in lower case, as the catalog compares it.
 type Id = String;
 
-/// An instance in the catalog. A digest stands for its fields, which would double the memory.
+/// An instance as stored in the catalog. Most fields are reduced to a digest, since a copy would double the memory.
 #[derive(Debug, Deserialize)]
 #[serde(from = "Registration")]
 pub(super) struct Row {
@@ -27,7 +27,7 @@ pub(super) struct Row {
     owner: Key,
     address: String,
     digest: u64,
-    /// The IDs of its checks of [`CHECK_TYPE`], and whether they pass.
+    /// The IDs of the instance's checks of [`CHECK_TYPE`], and whether each passes.
     pub(super) checks: Vec<(String, bool)>,
 }
 
@@ -43,25 +43,25 @@ pub(super) struct Change {
     id: Id,
     owner: Key,
     result: Option<Row>,
-    /// In JSON.
+    /// The transaction operations, each encoded as JSON.
     pub(super) operations: Vec<String>,
 }
 
 #[derive(Default)]
 pub(super) struct Mirror {
     node: String,
-    /// Several Services can give one name to one address; the first applies.
+    /// The desired instances. Several Services can yield the same ID (same name and address); the first one applies.
     wanted: BTreeMap<Id, Vec<(Key, Instance)>>,
     ids: BTreeMap<Key, Vec<Id>>,
     skipped: BTreeMap<Key, Skip>,
     ignored: BTreeMap<Key, Vec<AnnotationError>>,
     pub(super) default_names: DefaultNames,
-    /// The namespaces that cannot be read, and why. Their instances stay.
+    /// The namespaces that cannot be read, each with its error. Their instances are not deleted.
     unknown: BTreeMap<String, String>,
     stored: BTreeMap<Id, Row>,
-    /// What may differ. Deletions (`true`) come last, so that a service is not empty in between.
+    /// The instances that may need a write. Deletions (`true`) sort last, so that a service is not empty in between.
     pending: BTreeSet<(bool, Id)>,
-    /// Why an instance of a Service is not in the catalog.
+    /// The instances that could not be written, each with its Service and the reason.
     refusals: BTreeMap<Id, (Key, String)>,
 }
 
@@ -70,7 +70,7 @@ impl Mirror {
         Self { node: node.to_owned(), ..Self::default() }
     }
 
-    /// Compares everything again, which also retries what was refused.
+    /// Replaces the known state of the catalog. All instances are compared again, so refused ones are retried.
     pub(super) fn set_stored(&mut self, rows: BTreeMap<Id, Row>) {
         self.stored = rows;
         self.mark(self.stored.keys().chain(self.wanted.keys()).chain(self.refusals.keys()).cloned().collect());
@@ -130,7 +130,7 @@ impl Mirror {
         }
     }
 
-    /// The next transaction; empty if nothing differs. If its outcome is unknown, call [`Self::set_stored`].
+    /// The next transaction's changes; empty if nothing differs. On an unknown outcome, call [`Self::set_stored`].
     pub(super) fn next_batch(&mut self) -> Vec<Change> {
         let mut batch = Vec::new();
         let mut count = 0;
@@ -151,7 +151,7 @@ impl Mirror {
         batch
     }
 
-    /// Takes the outcome of a transaction: the errors by the number of their operation. With any, nothing was applied.
+    /// Records the outcome of a transaction. `errors` is keyed by operation index; if it has any, nothing was applied.
     pub(super) fn complete(&mut self, batch: Vec<Change>, errors: &BTreeMap<usize, String>) {
         let mut first = 0;
         for Change { id, owner, result, operations } in batch {
@@ -174,7 +174,7 @@ impl Mirror {
         }
     }
 
-    /// What is not as it should be, the most severe first.
+    /// The messages about namespaces and Services that are not synced as intended, the most severe first.
     pub(super) fn problems(&self) -> Vec<String> {
         let refused = self.refusals.values().map(|(key, error)| (key, error as &dyn std::fmt::Display));
         let failed: BTreeMap<_, _> =
@@ -239,7 +239,7 @@ impl Mirror {
         let mut skipped = self.skipped.range(&row.owner..).take_while(|(key, _)| is_of(row, key));
         let may_serve = |skip: &Skip| match (&skip.serving, &skip.error) {
             (Some(serving), _) => serving.contains(&row.address),
-            // A pod is no instance of a NodePort.
+            // A NodePort's instances are Nodes, which have no check. A row with a check is thus obsolete.
             (None, ServiceError::Nodes(_)) => row.checks.is_empty(),
             (None, _) => true,
         };
@@ -260,7 +260,7 @@ pub(super) fn on_check(verb: &str, check: CheckGiven) -> String {
     json!(Operation { check, ..Operation::default() }).to_string()
 }
 
-/// A row of consul-k8s may be of any Service in its namespace.
+/// Whether `row` may belong to this Service. A row from consul-k8s matches every Service in its namespace.
 fn is_of(row: &Row, (namespace, name): &Key) -> bool {
     row.owner.0 == *namespace && (row.owner.1.is_empty() || row.owner.1 == *name)
 }

@@ -1,10 +1,10 @@
-//! Finds the Services whose default name, `NAME-NAMESPACE`, does not work as intended. They are still synced.
+//! Finds Services whose default name, `NAME-NAMESPACE`, is too long for DNS or not unique. They are still synced.
 
 use super::objects::ANNOTATION;
 use lictor_cloud::k8s::Key;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The longest label that DNS has, in bytes.
+/// The maximum length of a DNS label, in bytes.
 const LABEL_MAX: usize = 63;
 
 #[derive(Debug, thiserror::Error)]
@@ -22,7 +22,7 @@ pub(super) fn default_name((namespace, name): &Key) -> String {
 #[derive(Default)]
 pub(super) struct DefaultNames {
     owners: BTreeMap<String, BTreeSet<Key>>,
-    /// By name, with the Service that is reported.
+    /// The error of each default name that has one, with the Service for which it is reported.
     errors: BTreeMap<String, (Key, NameError)>,
 }
 

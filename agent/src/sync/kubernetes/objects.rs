@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 pub(super) const ANNOTATION: &str = "consul.hashicorp.com/service-";
 
-/// Why an object is not understood. It is stored and compared in place of the object, so it keeps only a short message.
+/// Why an object could not be decoded. The error is stored in place of the object, so it keeps only a short message.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct DecodeError(String);
@@ -49,7 +49,7 @@ pub(super) struct Spec {
     pub(super) ports: Vec<Port>,
     #[serde(rename = "externalIPs", deserialize_with = "nullable")]
     pub(super) external_ips: Vec<String>,
-    /// The primary one is first.
+    /// The Service's IP families, the primary one first.
     #[serde(rename = "ipFamilies", deserialize_with = "nullable")]
     ip_families: Vec<Family>,
 }
@@ -72,12 +72,12 @@ pub(super) enum Family {
 }
 
 impl Family {
-    /// `None` for a host name.
+    /// The IP family of `address`; `None` for a host name.
     pub(super) fn of(address: &str) -> Option<Self> {
         Some(if address.parse::<IpAddr>().ok()?.is_ipv4() { Self::IPv4 } else { Self::IPv6 })
     }
 
-    /// The key of a tagged address in the catalog.
+    /// The key under which an address of this family is stored in an instance's `TaggedAddresses`.
     pub(super) const fn tag(self) -> &'static str {
         match self {
             Self::IPv4 => "lan_ipv4",
@@ -122,7 +122,7 @@ pub(super) struct Ingress {
     pub(super) hostname: Option<String>,
 }
 
-/// A label of an object, whatever its other fields are.
+/// Reads one label from an object's JSON, even if the object's other fields are invalid.
 fn label(json: &str, key: &str) -> Option<String> {
     #[derive(Deserialize)]
     struct Object {
@@ -135,7 +135,7 @@ fn label(json: &str, key: &str) -> Option<String> {
     decode::<Object>(json).ok()?.metadata.labels.remove(key)
 }
 
-/// An `EndpointSlice`. Its Service is known even if the rest is not understood.
+/// An `EndpointSlice`. The name of its Service is decoded separately, so it is known even if `content` is invalid.
 #[derive(PartialEq)]
 pub(super) struct Slice {
     pub(super) service: Option<String>,
@@ -169,7 +169,8 @@ pub(super) struct Endpoint {
 }
 
 impl Endpoint {
-    /// With `publishNotReadyAddresses`, `ready` is always true. Slices that are written by hand often have only that.
+    /// Whether the endpoint should get traffic. `ready` is only a fallback, for hand-written slices, since
+    /// `publishNotReadyAddresses` makes it always true.
     pub(super) fn passes(&self) -> bool {
         let Conditions { ready, serving, terminating } = self.conditions;
         serving.or(ready) != Some(false) && terminating != Some(true)

@@ -1,7 +1,7 @@
 //! Contends for the node's lock, and syncs while it is held.
 //!
-//! The watches start after the lock is acquired, so that a standby never writes what it saw earlier. A sync that cannot
-//! work gives the lock up, and the leader reports a lock without a holder.
+//! The watches start after the lock is acquired, so that a standby never writes outdated data. A sync that cannot work
+//! releases the lock, and the leader reports a lock that no sync holds.
 
 use super::Settings;
 use super::catalog::{Catalog, CatalogError, SESSION_NAME};
@@ -30,13 +30,13 @@ use tokio::time::{sleep, timeout};
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 const SESSION_DELAY: Duration = Duration::from_secs(3);
-/// Failed requests in a row, a second apart, after which the lock counts as lost.
+/// How often a failed lock request is retried, once a second, before the lock counts as lost.
 const LOCK_RETRIES: u32 = 15;
 /// How long a failure may last before the lock is given up. Enough for a restart of the API server.
 const FAILURE_MAX: Duration = Duration::from_secs(45);
-/// How often the node is read, to undo what others have written.
+/// How often the sync's catalog node is read again, to undo other clients' changes.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
-/// How many problems the lock's value names.
+/// Maximum number of problems that are listed in the lock's value.
 const PROBLEMS_MAX: usize = 3;
 const FILTERED: &str = "the token may not read some services of the node, so they are neither updated nor removed";
 
@@ -59,7 +59,7 @@ pub(crate) enum SyncError {
 }
 
 impl SyncError {
-    /// Whether the node is not this sync's to write.
+    /// Whether the error ends the sync, because the catalog node is not known to belong to this Kubernetes cluster.
     const fn is_final(&self) -> bool {
         use CatalogError::{ForeignNode, OtherCluster, UnknownCluster};
         matches!(self, Self::Catalog(ForeignNode(_) | OtherCluster(_) | UnknownCluster(_)))
@@ -69,13 +69,13 @@ impl SyncError {
 struct Runner<'a, A> {
     catalog: Catalog<'a, A>,
     cluster: Cluster,
-    /// The value of the lock.
+    /// The lock's value as last read or written: a summary of the sync's problems.
     reported: RefCell<Vec<u8>>,
     problems: ProblemLog,
     status: Arc<Status>,
 }
 
-/// Returns after a signal, or if the node is not this cluster's.
+/// Runs the sync until a signal arrives. Fails if the catalog node does not belong to this Kubernetes cluster.
 pub(crate) async fn run(client: &impl Agent, settings: &Settings, mut stop: Signals) -> Result<(), SyncError> {
     let cluster = Cluster::find(settings.kubeconfig.clone()).await?;
     let catalog = Catalog { client, settings, sequencer: None };
@@ -104,7 +104,7 @@ pub(crate) async fn run(client: &impl Agent, settings: &Settings, mut stop: Sign
 }
 
 impl<'a, A: Agent> Runner<'a, A> {
-    /// One session. It ends without an error only by a signal.
+    /// Opens a session, waits for the lock, and syncs until an error occurs. Returns `Ok` only after a signal.
     async fn attempt(&self, stop: &mut Signals) -> Result<(), SyncError> {
         let mut lock = tokio::select! {
             _ = stop.next() => return Ok(()),
@@ -125,7 +125,7 @@ impl<'a, A: Agent> Runner<'a, A> {
         result
     }
 
-    /// Only a sync that can read Kubernetes contends.
+    /// Opens a session for the lock, after verifying that Kubernetes can be read and claiming the catalog node.
     async fn open_session(&self) -> Result<Lock<'a, A>, SyncError> {
         let Catalog { client, settings, .. } = self.catalog;
         let node = &settings.node;
@@ -201,27 +201,27 @@ impl Watches {
     }
 }
 
-/// The work of the lock's holder.
+/// The task that writes the changes of Services to the catalog while this process holds the lock.
 struct Writer<'a, A> {
     runner: &'a Runner<'a, A>,
     lock: &'a Lock<'a, A>,
     catalog: Catalog<'a, A>,
     cluster: ClusterId,
-    /// The number of lists that are known to be of that cluster.
+    /// The value of `Source::lists` when `cluster` was last verified.
     identified_lists: u64,
-    /// As the watch had reported it then.
+    /// The UID of the API server's own Service, as the watch reported it when `cluster` was last verified.
     own_service: Option<String>,
     mirror: Mirror,
     next_refresh: Instant,
     is_filtered: bool,
     failing_since: Option<Instant>,
-    /// Whether the node has been up to date since the last failure.
+    /// Whether the catalog has been brought up to date since the last failure.
     is_current: bool,
     has_listed: bool,
 }
 
 impl<A: Agent> Writer<'_, A> {
-    /// Returns a failure that has lasted too long.
+    /// Syncs until a failure cannot be retried or has lasted for `FAILURE_MAX`, and returns that failure.
     async fn run(mut self, watches: &Watches) -> SyncError {
         loop {
             let Err(error) = self.step(watches).await else { continue };
@@ -230,10 +230,10 @@ impl<A: Agent> Writer<'_, A> {
             self.runner.status.ready.set(false);
             self.runner.status.failures.increment();
             self.runner.problems.log([&error]);
-            // A standby that cannot list Kubernetes has the same outage as its predecessor, and gives up at once.
+            // Give up at once if Kubernetes was never listed: the previous lock holder probably hit the same outage.
             let is_hopeless = error.is_final() || (!self.has_listed && matches!(error, SyncError::Watch(_)));
             if is_hopeless || now().since(*self.failing_since.get_or_insert_with(now)) > FAILURE_MAX {
-                // If this fails too, the free lock is the report.
+                // If this report fails too, the leader still notices that no sync holds the lock.
                 let _ = timeout(SESSION_DELAY, self.report(vec![error.to_string()])).await;
                 return error;
             }
@@ -241,7 +241,7 @@ impl<A: Agent> Writer<'_, A> {
         }
     }
 
-    /// Reads the node, writes one transaction, or waits for a change.
+    /// Does one step: reads the catalog node, writes one transaction, or waits for a change.
     async fn step(&mut self, watches: &Watches) -> Result<(), SyncError> {
         if !self.update(watches)? {
             watches.changed.notified().await;
@@ -283,7 +283,7 @@ impl<A: Agent> Writer<'_, A> {
         Ok(())
     }
 
-    /// Checks after each new list that the node is this cluster's. Returns whether that took a request.
+    /// After each new list, verifies that the catalog node belongs to the cluster. Returns whether it sent a request.
     async fn identify(&mut self, watches: &Watches) -> Result<bool, SyncError> {
         let lists = watches.source.borrow().lists;
         let own_service = watches.source.borrow().own_service().map(str::to_owned);
@@ -294,7 +294,7 @@ impl<A: Agent> Writer<'_, A> {
                 self.catalog.claim(&id, &id).await?;
             }
         } else if own_service.is_some() && own_service != self.own_service {
-            // One watch has seen both Services, so they are of the same cluster.
+            // The API server's Service was recreated. One watch has seen both UIDs, so the cluster is the same.
             id.service.clone_from(&own_service);
             self.catalog.claim(&id, &self.cluster).await?;
         } else {
@@ -306,7 +306,7 @@ impl<A: Agent> Writer<'_, A> {
         Ok(true)
     }
 
-    /// Returns whether every list is complete.
+    /// Passes the changed Services to the mirror. Returns whether every watch has received its initial list.
     fn update(&mut self, watches: &Watches) -> Result<bool, SyncError> {
         let mut source = watches.source.borrow_mut();
         let is_complete = source.update(self.catalog.settings, &mut self.mirror);
@@ -317,7 +317,7 @@ impl<A: Agent> Writer<'_, A> {
         source.error().map_or(Ok(is_complete), |error| Err(SyncError::Watch(error.to_owned())))
     }
 
-    /// Logs problems, and puts them into the lock, from which the leader makes a trouble.
+    /// Logs the problems, and writes a summary into the lock's value, which the leader reports as a trouble (an alert).
     async fn report(&self, problems: Vec<String>) -> Result<(), LockError> {
         let count = (problems.len() > PROBLEMS_MAX).then(|| format!("{} problems, such as ", problems.len()));
         let text = count.unwrap_or_default() + &problems[..problems.len().min(PROBLEMS_MAX)].join("; ");

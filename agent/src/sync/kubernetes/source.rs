@@ -1,4 +1,4 @@
-//! What the watches have reported, and which Services that has changed.
+//! The Kubernetes objects that the watches have reported, and the Services that must be converted again as a result.
 
 use super::Settings;
 use super::annotations::Annotations;
@@ -8,7 +8,7 @@ use super::objects::{Decoded, Node, Service, ServiceType, Slice};
 use lictor_cloud::k8s::{Event, Key};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The scope of a watch that covers all namespaces. Every other scope is the name of one.
+/// The scope of a watch that covers all namespaces. Any other scope is the name of a namespace.
 pub(super) const ALL: &str = "";
 
 fn covers(scope: &str, (namespace, _): &Key) -> bool {
@@ -28,7 +28,7 @@ impl<T> Default for Collection<T> {
 }
 
 impl<T: PartialEq> Collection<T> {
-    /// Calls `changed` with the old and the new version of each object that differs.
+    /// Applies a watch event. Calls `changed` with the old and with the new version of each object that differs.
     fn apply(&mut self, kind: &str, scope: &str, event: Event<T>, mut changed: impl FnMut(&Key, &T)) {
         match event {
             Event::Listed(mut objects) => {
@@ -64,10 +64,10 @@ pub(super) struct Source {
     services: Collection<Decoded<Service>>,
     slices: Collection<Slice>,
     nodes: Collection<Node>,
-    /// The Services that need `nodes`, as of the last [`Self::update`].
+    /// The `NodePort` Services, which need `nodes`, as of the last [`Self::update`].
     node_ports: BTreeSet<Key>,
     changed: BTreeSet<Key>,
-    /// How many lists have arrived. Any of them may be from a cluster that was rebuilt at the same address.
+    /// How many full lists the watches have received. Any may come from a cluster that was rebuilt at the same address.
     pub(super) lists: u64,
 }
 
@@ -100,12 +100,12 @@ impl Source {
         }
     }
 
-    /// Without the permission, only `NodePort` Services miss the Nodes enough to report it.
+    /// Whether to watch the Nodes: if that is permitted, or if a `NodePort` Service must report the denial.
     pub(super) fn needs_nodes(&self) -> bool {
         self.may_read_nodes || !self.node_ports.is_empty()
     }
 
-    /// Why nothing is known. Unknown Nodes, or one of several namespaces, concern only some Services.
+    /// The error of a watch, if every scope has failed. A failure of the Nodes or of some namespaces is not returned.
     pub(super) fn error(&self) -> Option<&str> {
         self.scopes.iter().map(|scope| self.scope_error(scope)).reduce(Option::and)?
     }
@@ -119,7 +119,7 @@ impl Source {
         own_service(&self.services.objects)
     }
 
-    /// Gives the mirror the changed Services. Returns whether it may write: not until every list is complete.
+    /// Passes the changed Services to the mirror. Returns whether writes may begin, which needs every initial list.
     pub(super) fn update(&mut self, settings: &Settings, mirror: &mut Mirror) -> bool {
         for key in &self.changed {
             let service = self.services.objects.get(key).filter(|service| !is_excluded(settings, key, service));
@@ -160,7 +160,7 @@ impl Source {
                 matches!(service, Some(Ok(service)) if matches!(service.spec.r#type, ServiceType::ExternalName));
             let has_default_name =
                 !is_alias && annotations.as_ref().is_some_and(|found| found.is_synced && found.name.is_none());
-            // Without the suffix, Services of several namespaces are meant to share a name.
+            // If names have no namespace suffix, Services of different namespaces are meant to share a name.
             mirror.default_names.set(key, has_default_name && !settings.no_suffix);
             mirror.set_ignored(key, annotations.map(|annotations| annotations.errors).unwrap_or_default());
         }

@@ -1,4 +1,4 @@
-//! The sync's probe and metrics.
+//! The sync's readiness probe and Prometheus metrics.
 
 use http::StatusCode;
 use std::sync::atomic::AtomicU64;
@@ -41,7 +41,7 @@ impl Status {
         }
     }
 
-    /// For the time between two sessions.
+    /// Sets all gauges to zero, for the time between two sessions.
     pub(super) fn reset(&self) {
         for gauge in [&self.ready, &self.active, &self.instances, &self.problems] {
             gauge.set(0_usize);

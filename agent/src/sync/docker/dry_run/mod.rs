@@ -40,7 +40,7 @@ pub(crate) async fn run(
     agent.address = agent::node_address(client).await?;
 
     let identity = engine.identity().await.unwrap_or_else(|_| settings.host_name.clone());
-    // A container takes the ID of its predecessor only in the second comparison.
+    // Assign twice: a container can take its predecessor's ID only once the obsolete instances are removed.
     let obsolete: Vec<_> =
         assign(settings, &identity, &inventory, &agent).obsolete.into_iter().map(str::to_owned).collect();
     agent.services.retain(|_, service| !obsolete.contains(&service.id));

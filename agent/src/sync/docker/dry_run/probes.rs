@@ -1,4 +1,4 @@
-//! Finds checks that cannot connect, or are redirected. The agent runs only registered checks, so this process connects in its place.
+//! Finds checks that cannot connect or are redirected. It connects itself, since the agent runs only registered checks.
 
 use crate::sync::docker::checks::{Health, Kind};
 use crate::sync::docker::instances::Container;
@@ -20,7 +20,7 @@ const OTHER_NETWORK: &str =
     "the checks were tried from here, which may not be the agent's network; to be sure, repeat this there";
 
 pub(super) async fn warnings(claims: &[&Claim<'_>], inventory: &Inventory, node: Option<IpAddr>) -> Vec<String> {
-    // Only a local address can be bound.
+    // If the node's address can be bound, this process is in the agent's network namespace.
     let is_beside_agent = node.is_some_and(|ip| UdpSocket::bind((ip, 0)).is_ok());
     let mut containers = inventory.containers().map(|(_, container)| container);
     let agent = if is_beside_agent { None } else { containers.find(|container| network_of(container, node).is_some()) };
@@ -41,7 +41,7 @@ fn network_of(container: &Container, address: Option<IpAddr>) -> Option<&String>
     container.addresses.iter().find(|(_, own)| Some(**own) == address).map(|(name, _)| name)
 }
 
-/// `agent` is the container that the agent runs in.
+/// Tries an instance's check, and returns a warning if it would fail. `agent` is the agent's own container, if any.
 async fn probe(
     Claim { container, instance, .. }: &Claim<'_>,
     node: Option<IpAddr>,
@@ -79,7 +79,7 @@ async fn probe(
     })
 }
 
-/// Sends a GET whatever the check's method, since a dry run changes nothing.
+/// Returns the status of a GET of `url`. The check's own method is not used, since a dry run must change nothing.
 async fn http_status(url: &str) -> reqwest::Result<http::StatusCode> {
     let client = reqwest::Client::builder().no_proxy().redirect(Policy::none()).timeout(TIMEOUT);
     let client = client.tls_backend_preconfigured(client::config(ServerTrust::Anyone, None, client::HTTP)).build()?;
