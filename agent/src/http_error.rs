@@ -2,7 +2,7 @@
 
 use lictor_pki::{describe, tls_error};
 
-/// The innermost cause, which is the most specific.
+/// Describes the innermost cause of the error, which is the most specific.
 pub(crate) fn causes(error: &reqwest::Error) -> String {
     if let Some(error) = tls_error(error) {
         return describe(error);
