@@ -229,7 +229,7 @@ pub(super) fn snapshot(bytes: &[u8]) -> Verdict {
         let pieces = restore(bytes.chunks(size).map(<[u8]>::to_vec));
         assert!(pieces == verdict, "the same in pieces of {size}");
     }
-    let _ = restore([mended(bytes)]).map(sound);
+    let _ = restore([with_corrected_checksums(bytes)]).map(sound);
     verdict.map(sound).map_err(|damaged| damaged.to_string())
 }
 
@@ -248,7 +248,7 @@ fn restore(pieces: impl IntoIterator<Item = Vec<u8>>) -> Result<Store, lictor_ca
 
 /// Returns the snapshot with corrected checksums. After the prologue, each frame has a length, the payload's checksum,
 /// a checksum of those two fields, and the payload.
-fn mended(bytes: &[u8]) -> Vec<u8> {
+fn with_corrected_checksums(bytes: &[u8]) -> Vec<u8> {
     const PROLOGUE: usize = 12;
     const HEAD: usize = 12;
     let mut out = bytes.to_vec();

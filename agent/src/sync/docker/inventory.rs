@@ -14,7 +14,7 @@ const CONTAINERS_MAX: usize = 10_000;
 /// The delay of a second inspection after each event, since Podman sends some events before it has stored the change.
 const REPEAT_DELAY: Duration = Duration::from_millis(300);
 /// How many of the least recently inspected containers are inspected after each list, since lists miss some changes.
-const ROTATION: usize = 8;
+const ROUTINE_INSPECTIONS_MAX: usize = 8;
 /// The due time of an inspection caused by an event. It is the earliest possible, to precede routine inspections.
 const URGENT: Instant = Instant(0);
 
@@ -126,7 +126,7 @@ impl Inventory {
 
         let mut entries: Vec<_> = self.0.values_mut().filter(|entry| !entry.is_absent()).collect();
         entries.sort_by_key(|entry| entry.inspected_at);
-        for entry in entries.into_iter().take(ROTATION) {
+        for entry in entries.into_iter().take(ROUTINE_INSPECTIONS_MAX) {
             entry.due.get_or_insert(now);
         }
     }
