@@ -1,4 +1,4 @@
-//! Malformed input: every decoder of bytes from outside, and the property that it must have.
+//! Fuzz tests: lists every decoder of untrusted bytes with its property, a function that asserts its invariants.
 //!
 //! A property gets arbitrary bytes, as a client, a peer or a file might contain them. It panics if the decoder panics,
 //! if an accepted value changes when it is encoded and decoded again, or if the value breaks the state behind the
@@ -29,13 +29,13 @@ use lictor_gossip as gossip;
 use lictor_local as local;
 use lictor_runtime::probe;
 
-/// A decoder with its property.
+/// A fuzzed decoder, with the function (`property`) that runs it on arbitrary bytes and asserts its invariants.
 #[derive(Clone, Copy, Debug)]
 pub struct Decoder {
     /// The name of its corpus and of its fuzz target.
     pub name: &'static str,
     pub property: fn(&[u8]) -> Verdict,
-    /// For formats that are not written by hand.
+    /// Generates valid inputs for the corpus. Returns none if the corpus is written by hand.
     pub seeds: fn() -> Seeds,
     pub cost: Cost,
 }
@@ -60,19 +60,19 @@ const fn decoder(
     Decoder { name, property, seeds, cost: Cost { fixed: fixed_kib * KIB, per_byte } }
 }
 
-/// For formats written by people, which have only their corpus.
-const fn by_hand() -> Seeds {
+/// Returns no seeds, for a decoder whose corpus is written by hand.
+const fn no_seeds() -> Seeds {
     Vec::new()
 }
 
-/// Every decoder.
+/// Every decoder that is fuzzed.
 pub static DECODERS: &[Decoder] = &[
-    decoder("acl_auth_method", access::auth_method, by_hand, 64, 512),
-    decoder("acl_jwks", access::jwks, by_hand, 64, 512),
-    decoder("acl_jwt", access::jwt, by_hand, 64, 512),
-    decoder("acl_rules", access::rules, by_hand, 64, 1024),
-    decoder("acl_selector", access::selector, by_hand, 16384, 4096),
-    decoder("apply_document", cli::malformed::apply_document, by_hand, 16384, 4096),
+    decoder("acl_auth_method", access::auth_method, no_seeds, 64, 512),
+    decoder("acl_jwks", access::jwks, no_seeds, 64, 512),
+    decoder("acl_jwt", access::jwt, no_seeds, 64, 512),
+    decoder("acl_rules", access::rules, no_seeds, 64, 1024),
+    decoder("acl_selector", access::selector, no_seeds, 16384, 4096),
+    decoder("apply_document", cli::malformed::apply_document, no_seeds, 16384, 4096),
     decoder(
         "bootstrap_message",
         consensus::malformed::bootstrap_message,
@@ -83,51 +83,51 @@ pub static DECODERS: &[Decoder] = &[
     decoder("bootstrap_promise", consensus::malformed::promise, consensus::malformed::promises, 64, 64),
     decoder("catalog_entry", catalog::entry, catalog::entries, 256, 256),
     decoder("catalog_snapshot", catalog::snapshot, catalog::snapshots, 1024, 256),
-    decoder("certificate", access::certificate, by_hand, 64, 256),
-    decoder("cli_answer", cli::malformed::answer, by_hand, 11264, 512),
-    decoder("cli_arguments", cli::malformed::arguments, by_hand, 4096, 256),
+    decoder("certificate", access::certificate, no_seeds, 64, 256),
+    decoder("cli_answer", cli::malformed::answer, no_seeds, 11264, 512),
+    decoder("cli_arguments", cli::malformed::arguments, no_seeds, 4096, 256),
     decoder("client_cache", cache::file, cache::files, 1024, 1024),
-    decoder("config_file", config::malformed::file, by_hand, 8192, 1024),
-    decoder("config_hcl", config::malformed::hcl, by_hand, 64, 512),
-    decoder("config_json", config::malformed::json, by_hand, 64, 1024),
-    decoder("consul_file", consul::file, by_hand, 64, 1024),
-    decoder("consul_snapshot", consul::snapshot, by_hand, 1024, 1024),
-    decoder("database_mysql", probe::malformed::mysql_response, by_hand, 16, 1),
-    decoder("database_postgres", probe::malformed::postgres_response, by_hand, 16, 1),
-    decoder("database_redis", probe::malformed::redis_response, by_hand, 16, 1),
-    decoder("dns_catalog", dns::catalog, by_hand, 4096, 1024),
+    decoder("config_file", config::malformed::file, no_seeds, 8192, 1024),
+    decoder("config_hcl", config::malformed::hcl, no_seeds, 64, 512),
+    decoder("config_json", config::malformed::json, no_seeds, 64, 1024),
+    decoder("consul_file", consul::file, no_seeds, 64, 1024),
+    decoder("consul_snapshot", consul::snapshot, no_seeds, 1024, 1024),
+    decoder("database_mysql", probe::malformed::mysql_response, no_seeds, 16, 1),
+    decoder("database_postgres", probe::malformed::postgres_response, no_seeds, 16, 1),
+    decoder("database_redis", probe::malformed::redis_response, no_seeds, 16, 1),
+    decoder("dns_catalog", dns::catalog, no_seeds, 4096, 1024),
     decoder("dns_message", dns::message, dns::messages, 256, 256),
-    decoder("dns_recursor", dns::recursor, by_hand, 256, 1024),
-    decoder("docker_output", probe::malformed::docker_output, by_hand, 64, 64),
-    decoder("docker_response", crate::sync::docker::malformed::response, by_hand, 256, 4096),
-    decoder("duration", time::malformed::duration, by_hand, 16, 64),
+    decoder("dns_recursor", dns::recursor, no_seeds, 256, 1024),
+    decoder("docker_output", probe::malformed::docker_output, no_seeds, 64, 64),
+    decoder("docker_response", crate::sync::docker::malformed::response, no_seeds, 256, 4096),
+    decoder("duration", time::malformed::duration, no_seeds, 16, 64),
     decoder("gossip_answer", gossip::malformed::answer, gossip::malformed::answers, 512, 256),
     decoder("gossip_envelope", gossip::malformed::envelope, gossip::malformed::envelopes, 64, 64),
     decoder("gossip_packet", gossip::malformed::packet, gossip::malformed::packets, 512, 256),
     decoder("gossip_request", gossip::malformed::request, gossip::malformed::requests, 512, 256),
-    decoder("grpc_health", probe::malformed::grpc_health, by_hand, 16, 1),
-    decoder("http_call", request::call, by_hand, 560, 544),
-    decoder("http_json", request::json, by_hand, 64, 1024),
-    decoder("http_request_line", text::request_line, by_hand, 16, 64),
-    decoder("http_traffic", request::traffic, by_hand, 1024, 1024),
-    decoder("http_transaction", request::transaction, by_hand, 1024, 1024),
-    decoder("kubernetes_object", crate::sync::kubernetes::malformed::objects, by_hand, 64, 1024),
-    decoder("kv_import", cli::malformed::import, by_hand, 64, 256),
+    decoder("grpc_health", probe::malformed::grpc_health, no_seeds, 16, 1),
+    decoder("http_call", request::call, no_seeds, 560, 544),
+    decoder("http_json", request::json, no_seeds, 64, 1024),
+    decoder("http_request_line", text::request_line, no_seeds, 16, 64),
+    decoder("http_traffic", request::traffic, no_seeds, 1024, 1024),
+    decoder("http_transaction", request::transaction, no_seeds, 1024, 1024),
+    decoder("kubernetes_object", crate::sync::kubernetes::malformed::objects, no_seeds, 64, 1024),
+    decoder("kv_import", cli::malformed::import, no_seeds, 64, 256),
     decoder("local_record", local::malformed::record, local::malformed::records, 128, 256),
-    decoder("lock_sequencer", catalog::sequencer, by_hand, 16, 64),
+    decoder("lock_sequencer", catalog::sequencer, no_seeds, 16, 64),
     decoder("log_row", consensus::malformed::log_row, consensus::malformed::log_rows, 4096, 64),
     decoder("log_segment", consensus::malformed::log_segment, consensus::malformed::log_segments, 64, 1024),
-    decoder("log_text", text::logged, by_hand, 16, 256),
+    decoder("log_text", text::logged, no_seeds, 16, 256),
     decoder("paxos_envelope", paxos::malformed::envelope, paxos::malformed::envelopes, 1024, 512),
     decoder("paxos_record", paxos::malformed::record, paxos::malformed::records, 512, 512),
-    decoder("query_template", catalog::template, by_hand, 4096, 4096),
+    decoder("query_template", catalog::template, no_seeds, 4096, 4096),
     decoder("raft_envelope", consensus::malformed::envelope, consensus::malformed::envelopes, 1024, 256),
     decoder("raft_record", consensus::malformed::record, consensus::malformed::records, 512, 256),
     decoder("rpc_answer", rpc::answer, rpc::answers, 64, 256),
     decoder("rpc_frames", rpc::frames, rpc::framed, 64, 64),
     decoder("rpc_message", rpc::message, rpc::messages, 64, 64),
-    decoder("sidecar_path", lictor_sidecar::malformed::path, by_hand, 512, 4096),
-    decoder("sidecar_target", lictor_sidecar::malformed::target, by_hand, 64, 256),
+    decoder("sidecar_path", lictor_sidecar::malformed::path, no_seeds, 512, 4096),
+    decoder("sidecar_target", lictor_sidecar::malformed::target, no_seeds, 64, 256),
     decoder("xds_discovery", lictor_xds::malformed::discovery_stream, lictor_xds::malformed::discovery_seeds, 64, 2048),
     decoder("xds_stream", lictor_xds::malformed::stream, lictor_xds::malformed::seeds, 64, 256),
 ];
@@ -141,7 +141,7 @@ pub fn check(name: &str, bytes: &[u8]) {
     let _ = judge(decoder, bytes);
 }
 
-/// Runs a property, and checks that a refusal has a reason, which is not much longer than the input.
+/// Runs a decoder's property, and asserts that a rejection has a message that is not much longer than the input.
 ///
 /// # Panics
 /// If the property does not hold.
