@@ -183,7 +183,7 @@ fn prepared(id: u128) -> Box<PreparedQuery> {
 }
 
 pub(super) fn entries() -> Seeds {
-    const NAMES: [&str; 32] = [
+    const NAMES: [&str; 34] = [
         "register_node",
         "register_service",
         "kv_set",
@@ -216,6 +216,8 @@ pub(super) fn entries() -> Seeds {
         "restore_stage",
         "restore_commit",
         "restore_abort",
+        "restore_stage_edits",
+        "restore_commit_edits",
     ];
     let entries = commands().into_iter().map(|command| Entry { time_ms: 1_700_000_000_000, id: 7, command }.encode());
     NAMES.into_iter().zip(entries.map(|bytes| bytes.to_vec())).collect()
@@ -270,7 +272,8 @@ pub(super) fn snapshots() -> Seeds {
     let command = Command::Kv(KvCommand::Delete { key: "a/b".to_owned() });
     deleted.apply(Index(9), &Entry { time_ms: 2, id: 0, command });
     let mut placed = small();
-    let command = commands().pop().expect("the last places a node");
+    let command =
+        commands().into_iter().find(|command| matches!(command, Command::Coordinate(_))).expect("a coordinate");
     placed.apply(Index(9), &Entry { time_ms: 2, id: 0, command });
     let part = small().part(&lictor_catalog::Scope::Service("web".to_owned()));
     let bytes = |store: Store| store.chunks().collect::<Vec<_>>().concat();
