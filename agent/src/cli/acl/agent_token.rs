@@ -28,7 +28,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         more => return Err(CommandError::Usage(format!("Error! Too many arguments: expected 2, got {}", more.len()))),
     };
 
-    // The API and the configuration have another name for it.
+    // The API and the configuration call the `recovery` token `agent_recovery`.
     let path = if kind == "recovery" { "agent_recovery" } else { &kind };
     if path == "monitor" {
         return Err(CommandError::usage("Set acl.tokens.monitor in the configuration, and run `lictor reload`"));
@@ -49,7 +49,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     Ok(output)
 }
 
-/// Whether this is known to be a client agent that does not persist its tokens.
+/// Whether the agent is known to be a client agent that does not persist its tokens.
 fn loses_cache_at_restart(client: &client::Client) -> bool {
     client.get::<Value>("/v1/agent/self", &[]).is_ok_and(|agent| {
         agent["Config"]["Server"] == false && agent["DebugConfig"]["ACLTokens"]["EnablePersistence"] == false

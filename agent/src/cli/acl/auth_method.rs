@@ -43,7 +43,7 @@ fn name() -> Arg {
     text("name", "NAME", "Name of the auth method")
 }
 
-/// The old configuration with the `-kubernetes-…` flags applied. Without an old one, all are required.
+/// The `old` configuration with the `-kubernetes-…` flags applied. Without `old`, all these flags are required.
 fn kubernetes_config(matches: &ArgMatches, old: Option<&Value>) -> Result<Value, CommandError> {
     let mut config = old.and_then(Value::as_object).cloned().unwrap_or_default();
     for (flag, field) in KUBERNETES_FLAGS {

@@ -42,7 +42,7 @@ pub(super) fn role_flags() -> [Arg; 2] {
     ]
 }
 
-/// Flags that add to a token's grants, whereas the others replace them.
+/// The `-append-…` flags, which add to a token's grants instead of replacing them.
 pub(super) fn added_flags() -> [Arg; 6] {
     [
         texts("append-policy-id", "ID", "Add the policy with this ID"),
@@ -60,7 +60,7 @@ pub(super) fn merging_flags() -> [Arg; 4] {
         .map(|name| switch(name, "Old way to say -append-...").hide(true))
 }
 
-/// Reads the flags whose names have this prefix.
+/// Reads the grants from the flags whose names begin with `prefix`.
 pub(super) fn read(matches: &ArgMatches, prefix: &str) -> Result<Grants, CommandError> {
     let all = |flag: &str| flag_values(matches, &format!("{prefix}{flag}"));
     let links = |ids: &str, names: &str| {
@@ -147,7 +147,7 @@ impl Grants {
     }
 }
 
-/// Adds what is not there yet.
+/// Appends the items of `more` that `all` does not contain yet.
 fn add<T: PartialEq>(all: &mut Vec<T>, more: Vec<T>) {
     for item in more {
         if !all.contains(&item) {
@@ -156,7 +156,7 @@ fn add<T: PartialEq>(all: &mut Vec<T>, more: Vec<T>) {
     }
 }
 
-/// Applies the flags to a token's grants. What no flag names stays.
+/// Applies the flags to a token's grants. Grants that no flag concerns are unchanged.
 pub(super) fn update(client: &Client, token: &mut Token, matches: &ArgMatches) -> Result<(), CommandError> {
     let mut set = read(matches, "")?;
     let mut added = read(matches, "append-")?;
@@ -190,7 +190,7 @@ pub(super) fn update(client: &Client, token: &mut Token, matches: &ArgMatches) -
     Ok(())
 }
 
-/// The existing items stay if `set` has none.
+/// Replaces `all` with `set` unless `set` is empty, then appends the new items of `added`.
 fn replace<T: PartialEq>(all: &mut Vec<T>, set: Vec<T>, added: Vec<T>) {
     if !set.is_empty() {
         *all = set;

@@ -159,7 +159,7 @@ fn delete_arguments(command: Command) -> Command {
     client::server_options(command.args(selector_flags()).arg(in_use))
 }
 
-/// Deletes a policy or a role, unless it has `users` and the flags do not allow that.
+/// Deletes a policy or a role. Without `-in-use`, fails if `users` finds anything that links to it.
 fn delete_unused(
     client: &Client,
     matches: &ArgMatches,
@@ -168,7 +168,7 @@ fn delete_unused(
     users: fn(&Client, &str) -> Result<Vec<String>, ClientError>,
 ) -> Result<Output, CommandError> {
     let path = format!("/v1/acl/{kind}/{id}");
-    // The servers refuse to delete a built-in policy.
+    // A built-in policy needs no check of its users: the servers refuse to delete it.
     if !is_on(matches, "in-use") && !id.parse().is_ok_and(AclPolicy::is_built_in) {
         let failure = format!("Error deleting {kind} {id:?}");
         let row: Option<Value> = client.find(&path, &[]).map_err(CommandError::context(&failure))?;

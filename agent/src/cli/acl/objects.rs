@@ -12,7 +12,7 @@ pub(super) struct Policy {
     pub(super) id: String,
     pub(super) name: String,
     pub(super) description: String,
-    /// Not in lists.
+    /// The policy's rules. List responses omit them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) rules: Option<String>,
     pub(super) datacenters: Option<Vec<String>>,
@@ -190,7 +190,7 @@ pub(in crate::cli) struct Token {
     pub(super) local: bool,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(super) auth_method: String,
-    /// Only in requests.
+    /// The token's lifetime. Only requests have this field.
     #[serde(rename = "ExpirationTTL", skip_serializing_if = "String::is_empty")]
     pub(super) ttl: String,
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -272,7 +272,7 @@ pub(super) struct AuthMethod {
     pub(super) description: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(super) token_locality: String,
-    /// Not in lists.
+    /// The settings for the method's type. List responses omit them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) config: Option<Value>,
     pub(super) create_index: u64,

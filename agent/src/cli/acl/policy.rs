@@ -48,7 +48,7 @@ pub(crate) fn create(matches: &ArgMatches, environment: &Environment) -> Result<
     Ok(Output { stderr: warnings(&stored), ..show.output(&stored) })
 }
 
-/// The agent ignores rules of other editions of Consul, and warns only in its log.
+/// Warnings about the rules for other editions of Consul, which the agent ignores and reports only in its log.
 pub(crate) fn ignored_rules(rules: &str) -> Vec<String> {
     Rules::parse(rules).unwrap_or_default().ignored.iter().map(ToString::to_string).collect()
 }

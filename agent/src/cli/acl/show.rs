@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::ser::{PrettyFormatter, Serializer};
 
-/// `-format` and `-meta`.
+/// Prints ACL objects as the flags `-format` and `-meta` specify.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Printer {
     format: Format,
@@ -23,7 +23,7 @@ pub(super) fn flags() -> [Arg; 2] {
     [format::flag(), switch("meta", "Also show the hash and the indexes")]
 }
 
-/// An object that can be shown.
+/// An ACL object that can be printed as text or JSON.
 pub(super) trait Printable: Serialize {
     /// The object as lines of text. With `meta`, they include the hash and the indexes.
     fn text(&self, meta: bool) -> String;
@@ -73,7 +73,7 @@ impl Printer {
     }
 }
 
-/// Indented by four spaces, as Consul does.
+/// Formats a value as JSON, indented by four spaces as in Consul.
 pub(super) fn json<T: Serialize>(value: &T) -> String {
     let mut text = Vec::new();
     let written = value.serialize(&mut Serializer::with_formatter(&mut text, PrettyFormatter::with_indent(b"    ")));
@@ -81,7 +81,7 @@ pub(super) fn json<T: Serialize>(value: &T) -> String {
     String::from_utf8_lossy(&text).into_owned()
 }
 
-/// Lines of a name and a value. The values begin in the same column.
+/// A builder of text with a name and a value on each line. The values begin in the same column.
 pub(super) struct Lines {
     text: String,
     indent: &'static str,
@@ -89,12 +89,11 @@ pub(super) struct Lines {
 }
 
 impl Lines {
-    /// `column`: where values begin, counted from the indent.
+    /// Starts an empty text whose values begin `column` characters after the indent.
     pub(super) const fn new(indent: &'static str, column: usize) -> Self {
         Self { text: String::new(), indent, column }
     }
 
-    /// Adds a heading.
     pub(super) fn heading(mut self, name: &str) -> Self {
         self.text += &format!("{}:\n", table::printable(name));
         self
@@ -112,7 +111,7 @@ impl Lines {
         if value.is_empty() { self } else { self.line(name, value) }
     }
 
-    /// The hash, if there is one, and the indexes.
+    /// If `shown`, adds lines for the hash (unless it is empty), the create index and the modify index.
     pub(super) fn meta(self, shown: bool, hash: &str, created: u64, modified: u64) -> Self {
         if !shown {
             return self;
@@ -132,7 +131,7 @@ impl Lines {
     }
 }
 
-/// Text that may have several lines, without characters that would control the terminal.
+/// Makes a text of several lines safe to print: no control character reaches the terminal.
 pub(super) fn printable(text: &str) -> String {
     text.replace(|c| lictor_base::escape::is_control(c) && !matches!(c, '\n' | '\t'), " ")
 }

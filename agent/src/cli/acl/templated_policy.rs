@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 #[serde(rename_all = "PascalCase", default)]
 struct Template {
     template_name: String,
-    /// Empty for one that takes no name.
+    /// The JSON schema of the template's variables. Empty if the template has none.
     schema: String,
     template: String,
     description: String,

@@ -1,4 +1,4 @@
-//! Files that name templated policies, and what they are filled in with.
+//! Parses the files that list templated policies and the values of their variables.
 
 use super::objects::{TemplatedPolicy, Variables};
 use crate::cli::data;

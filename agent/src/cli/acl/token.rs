@@ -22,13 +22,13 @@ fn selector_flags() -> [Arg; 2] {
     ]
 }
 
-/// The accessor's prefix, and a warning if it was given by the deprecated `-id`.
+/// The accessor ID or its prefix from the flags, and a warning if the deprecated `-id` gave it.
 fn accessor(matches: &ArgMatches) -> Option<(String, &'static str)> {
     let new = flag_value(matches, "accessor-id").map(|start| (start, ""));
     new.or_else(|| flag_value(matches, "id").map(|start| (start, DEPRECATED_FLAG_WARNING)))
 }
 
-/// As [`accessor`], where there must be one.
+/// As [`accessor`], but fails with the message `missing` if no flag gives the ID.
 fn required(matches: &ArgMatches, missing: &str) -> Result<(String, &'static str), CommandError> {
     accessor(matches).ok_or_else(|| CommandError::usage(missing))
 }
@@ -78,7 +78,7 @@ pub(crate) fn create(matches: &ArgMatches, environment: &Environment) -> Result<
     Ok(show.output(&stored))
 }
 
-/// The file is created first, so that a wrong path leaves no token behind.
+/// Creates a token and writes its secret to a new file. The file is opened first, so a wrong path creates no token.
 fn create_into(path: &str, create: impl FnOnce() -> Result<Token, CommandError>) -> Result<Token, CommandError> {
     let file = private_file_options().write(true).create_new(true).open(path);
     let mut file = file.map_err(|error| CommandError::Refused(format!("cannot create {path:?}: {}", cause(&error))))?;
