@@ -19,13 +19,13 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-/// The objects of a cluster, as far as they were read.
+/// The stored objects that were read from a cluster, and what ACLs hid of them.
 #[derive(Debug, Default)]
 pub(super) struct Cluster {
     pub(super) objects: BTreeMap<Id, Stored>,
     /// The kinds of which the token may not read all objects.
     pub(super) filtered_kinds: BTreeSet<Kind>,
-    /// The prefixes under which it may not read all keys, each with whether it sees none.
+    /// The key prefixes that the token may not read completely. The value is true if it may read none of the keys.
     pub(super) filtered_prefixes: BTreeMap<String, bool>,
     /// The tokens and binding rules of all datacenters. They are read only if a policy or a role is to be deleted.
     pub(super) users: Vec<User>,
@@ -73,23 +73,23 @@ pub(super) enum Protection {
 }
 
 impl Stored {
-    /// `row` is its JSON in a response.
+    /// Wraps an object with the ID and the modify index in `row`, its JSON in an API response.
     pub(super) fn new(object: Object, row: &Value, protection: Option<Protection>) -> Self {
         let modify_index = row["ModifyIndex"].as_u64().unwrap_or_default();
         Self { object, uuid: text(&row["ID"]).to_owned(), modify_index, flags: 0, protection }
     }
 
-    /// As `protection`, with a costlier test.
+    /// Why the object is neither exported nor pruned: `protection`, or that no document can declare it (a slow test).
     pub(super) fn exemption(&self) -> Option<Protection> {
         self.protection.or_else(|| (!is_declarable(&self.object)).then_some(Protection::Undeclarable))
     }
 }
 
-/// A client that sends the requests for each kind to the datacenter that has its indexes.
+/// A client that sends each request to the datacenter whose indexes apply to writes of that kind of object.
 pub(super) struct Connection {
     pub(super) client: Client,
     primary: Option<String>,
-    /// Responses do not tell a caller without a token that they are filtered.
+    /// Whether ACLs deny reads to this tokenless client. Responses to such a client are not marked as filtered.
     pub(super) is_denied_anonymously: bool,
 }
 
@@ -109,14 +109,14 @@ impl Connection {
 
     pub(super) fn read(&self, kind: Kind, request: Request) -> Result<Response, ClientError> {
         let response = self.send(kind, request.query("consistent", ""))?;
-        // Without a leader, the routes of the web UI respond with what one server knows.
+        // Without a leader, the web UI's routes respond with one server's possibly stale data instead of failing.
         if response.status == 200 && response.header("x-consul-knownleader") == Some("false") {
             return Err(ClientError::Unavailable("No cluster leader".to_owned()));
         }
         Ok(response)
     }
 
-    /// One node of any sort, and whether the token may not read some of its services.
+    /// Reads a node, with or without an agent. Also returns whether ACLs hide some of its services.
     pub(super) fn node(&self, name: &str) -> Result<Option<(ExternalNode, bool)>, ClientError> {
         let response = self.read(Kind::Node, Request::get("/v1/internal/ui/node/").name(name))?.found()?;
         let decode = |response: Response| {
@@ -156,7 +156,7 @@ pub(super) fn read(connection: &Connection, declaration: &Declaration, prunes: b
     if kinds.contains(&Kind::Query) {
         reader.queries().map_err(context("prepared queries"))?;
     }
-    // Entries of any kind may forbid the change of another.
+    // All kinds are read, since an entry of one kind can make the servers refuse a change to another.
     if kinds.iter().any(|kind| matches!(kind, Kind::Entry(_))) {
         mesh::Kind::ALL.iter().try_for_each(|kind| reader.entries(*kind)).map_err(context("config entries"))?;
     }
@@ -183,7 +183,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Whether the directory owns an object without declaring it.
+    /// Whether an object is in the scope of the applied directory, although no document declares it.
     fn is_surplus(&self, object: &Object) -> bool {
         self.declaration.scope.owns(object.kind, &object.name) && !self.declaration.objects.contains_key(&object.id())
     }
@@ -192,7 +192,7 @@ impl Reader<'_> {
         self.cluster.objects.insert(stored.object.id(), stored);
     }
 
-    /// The rows of one kind. A list that the token may not read at all is a filtered one.
+    /// Lists the objects of one kind. If the token may not read all of them, records the kind as filtered.
     fn list(&mut self, kind: Kind, request: Request) -> Result<Vec<Value>, ClientError> {
         let (rows, is_filtered) = match self.connection.read(kind, request)?.success() {
             Err(error) if error.missing_rule().is_some() => (Vec::new(), true),
@@ -222,7 +222,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// The list lacks the rules. They are read only if they matter, and the hash does not tell them.
+    /// Completes a policy from a list, which omits the rules. Fetches them if the policy has changed or may be pruned.
     fn policy(&self, row: &Value) -> Result<Stored, ClientError> {
         let listed = Object::definition(Kind::Policy, row.clone());
         if text(&row["ID"]).parse().is_ok_and(AclPolicy::is_built_in) {
@@ -256,7 +256,7 @@ impl Reader<'_> {
             self.add_node(object, has_hidden);
         }
 
-        // A new name may be that of an agent.
+        // Looks up the remaining declared nodes, since an agent's node may already have the same name.
         for (id, declared) in self.declaration.objects.iter().filter(|(_, declared)| declared.object.kind == Kind::Node)
         {
             if !self.cluster.objects.contains_key(id)
@@ -282,7 +282,7 @@ impl Reader<'_> {
     fn queries(&mut self) -> Result<(), ClientError> {
         for row in self.list(Kind::Query, Request::get("/v1/query"))? {
             let protection = match (text(&row["Name"]), text(&row["Template"]["Type"])) {
-                // Only its ID identifies it, and it ends with its session.
+                // A query without a name or template has only its ID, and is deleted with its session.
                 ("", "") => continue,
                 _ if row["Token"] != "" || row["Session"] != "" => Some(Protection::PrivateQuery),
                 (name, _) => name.is_empty().then_some(Protection::NamelessQuery),
@@ -319,7 +319,7 @@ impl Reader<'_> {
     }
 }
 
-/// Marks the keys of programs: those of locks and semaphores, and all below the folder of a locked key.
+/// Converts KV pairs to stored objects. Protects lock and semaphore keys, and all keys in the folder of a locked key.
 pub(super) fn stored_keys(pairs: Vec<Pair>) -> impl Iterator<Item = Stored> {
     let locked = pairs.iter().filter(|pair| pair.session.is_some());
     let folders = BTreeSet::from_iter(locked.filter_map(|pair| Some(pair.key.rsplit_once('/')?.0.to_owned())));
@@ -347,7 +347,7 @@ fn hash(policy: &Object) -> Option<Value> {
     Some(policies::normalize(fields).ok()?["Hash"].take())
 }
 
-/// Go writes an empty list as null.
+/// Decodes a JSON list. Accepts `null`, which is how Go writes an empty list.
 pub(super) fn rows<T: DeserializeOwned>(response: &Response) -> Result<Vec<T>, ClientError> {
     Ok(response.json::<Option<_>>()?.unwrap_or_default())
 }

@@ -14,7 +14,7 @@ use lictor_config::{DefinitionKind, Spec};
 use lictor_local::checks::{CheckSpec, DEREGISTER_AFTER_MIN, InvalidCheck, Kind, SpecError, monitored};
 use serde_json::{Map, Value, json};
 
-/// The keys of an agent's definitions that the catalog has no place for.
+/// The keys of an agent's service and check definitions that the catalog cannot store.
 const AGENT_KEYS: [&str; 5] =
     ["args", "failures_before_critical", "failures_before_warning", "success_before_passing", "token"];
 
@@ -51,7 +51,7 @@ pub(super) fn read(
     Ok(registrations)
 }
 
-/// Makes a definition ready for the agent's code. Returns its checks, with `None` for one without a target.
+/// Adapts a definition for the agent's parser. Returns its checks as given, with `None` for a check without a target.
 fn prepare(kind: DefinitionKind, definition: &mut Map<String, Value>) -> Result<Vec<Option<Value>>, InvalidDocument> {
     if kind == DefinitionKind::Check {
         return Ok(vec![prepare_check(definition)?]);
@@ -67,7 +67,8 @@ fn prepare(kind: DefinitionKind, definition: &mut Map<String, Value>) -> Result<
     checks.filter_map(Value::as_object_mut).filter(|check| !check.is_empty()).map(prepare_check).collect()
 }
 
-/// An agent refuses a check without a target. Here another program may update it, so the agent's code reads it as a TTL check.
+/// Returns a check as given, or `None` if it has no target (a URL or address). Such a check is updated by another
+/// program, and is rewritten as a TTL check so that the agent's parser accepts it.
 fn prepare_check(check: &mut Map<String, Value>) -> Result<Option<Value>, InvalidDocument> {
     refuse_agent_keys(&Object::from(&*check))?;
     let given = Value::from(check.clone());
@@ -107,7 +108,7 @@ fn check_body(given: Option<Value>, spec: &CheckSpec, warnings: &mut Vec<String>
     set(&mut definition, "Interval", format_duration(spec.interval).into());
     set(&mut definition, "DeregisterCriticalServiceAfter", spec.deregister_after.map(format_duration).into());
     if !described.http.is_empty() {
-        // An agent also takes a header with a single value.
+        // Uses the parsed headers, since a definition may give a single value instead of a list.
         described.header.remove(EXTRA_HEADER);
         set(&mut definition, "Header", json!(described.header));
     }
@@ -118,7 +119,7 @@ fn check_body(given: Option<Value>, spec: &CheckSpec, warnings: &mut Vec<String>
     Ok(body)
 }
 
-/// Replaces a field in any spelling.
+/// Sets the field `name`, replacing any other spelling of that name.
 fn set(fields: &mut Map<String, Value>, name: &str, value: Value) {
     fields.retain(|key, _| !same(key, name));
     fields.insert(name.to_owned(), value);
@@ -129,7 +130,7 @@ fn refuse_agent_keys(fields: &Object<'_>) -> Result<(), InvalidDocument> {
     found.map_or(Ok(()), |(name, _)| Err(InvalidDocument::Unsupported(name.to_owned())))
 }
 
-/// Whether it is of a kind that monitors run.
+/// Whether monitors, the agents that check external nodes, can run a check with this definition.
 fn is_monitored(definition: &CheckDefinition) -> bool {
     let CheckDefinition { http, tcp, grpc, .. } = definition;
     let is_remote = |target: &&String| !target.is_empty() && !target.starts_with("unix:");
@@ -140,8 +141,8 @@ pub(super) fn monitored_definition(check: &Check) -> Option<&CheckDefinition> {
     check.definition.as_deref().filter(|definition| is_monitored(definition))
 }
 
-/// A check as an agent's files define it, without its result. It has the timing that monitors use, and no definition that
-/// they do not run.
+/// Converts a check to the format of an agent's configuration, without its result. The definition is included only if
+/// monitors run the check, and has the interval that they use.
 pub(super) fn check_document(check: &Check) -> Value {
     let mut document = json!({});
     if let Some(definition) = monitored_definition(check) {
@@ -153,7 +154,7 @@ pub(super) fn check_document(check: &Check) -> Value {
         }
     }
 
-    // No document can declare the check of a session, which keeps its node from being pruned.
+    // No document can declare `SessionName`, so including it keeps a node with a session check from being pruned.
     let session = check.definition.as_ref().and_then(|definition| definition.extra().remove("SessionName"));
     document["SessionName"] = session.into();
     document["ID"] = check.id.as_str().into();

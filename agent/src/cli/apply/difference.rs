@@ -1,4 +1,4 @@
-//! Says in which fields two versions of a document differ.
+//! Lists the fields in which two versions of a document differ.
 
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,12 +30,12 @@ fn compare(path: &str, old: Option<&Value>, new: Option<&Value>, lines: &mut Vec
     }
 }
 
-/// The fields of an object, or the objects in a list, by what they add to its path.
+/// The fields of an object, or the objects in a list, keyed by their path segment, such as `.Name` or `[0]`.
 fn children<'a>(path: &str, value: &'a Value) -> Option<BTreeMap<String, &'a Value>> {
     match value {
         Value::Object(fields) => Some(fields.iter().map(|(name, field)| (format!(".{name}"), field)).collect()),
         Value::Array(items) if items.iter().all(Value::is_object) => {
-            // Where the order has no meaning, a name says more than a position.
+            // Items of unordered lists are labelled by their name or ID instead of their position.
             let field = if matches!(path, ".Sources" | ".Policies") { "Name" } else { "ID" };
             let label = |position: usize, item: &Value| match (item[field].as_str(), item["Peer"].as_str()) {
                 (Some(name), Some(peer)) => format!("[{name} of {peer}]"),
@@ -48,7 +48,7 @@ fn children<'a>(path: &str, value: &'a Value) -> Option<BTreeMap<String, &'a Val
     }
 }
 
-/// The lines of two texts between their common beginning and their common end.
+/// A diff of two texts: the lines between their common beginning and their common end, marked with `-` or `+`.
 fn changed_lines(old: &str, new: &str) -> Vec<String> {
     let [old, new] = [old, new].map(|text| Vec::from_iter(text.split('\n')));
     let start = old.iter().zip(&new).take_while(|(old, new)| old == new).count();

@@ -26,7 +26,7 @@ pub(super) enum Document {
     Object(Object),
     Keys {
         prefix: String,
-        /// The rest of each name, and its value in base64.
+        /// Each key's name without the prefix, and its value in base64.
         values: Vec<(String, String)>,
         directory: Option<String>,
     },
@@ -35,11 +35,11 @@ pub(super) enum Document {
         fields: Map<String, Value>,
         rules_file: String,
     },
-    /// Patterns.
+    /// The patterns of the objects that the directory owns.
     Scope(Vec<String>),
 }
 
-/// Why a file is no valid document. No message has the value of a key.
+/// Why a file is not a valid document. No message quotes a KV value, which may be secret.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum InvalidDocument {
     #[error(transparent)]
@@ -54,7 +54,7 @@ pub(super) enum InvalidDocument {
     Entry(#[from] DecodeError),
     #[error(transparent)]
     Definition(#[from] Box<ConfigError>),
-    /// In the words of the servers.
+    /// The servers' validation has failed with this message.
     #[error("{0}")]
     Refused(String),
     #[error("it has no Kind, so it is no document")]
@@ -82,7 +82,7 @@ pub(super) enum InvalidDocument {
 impl From<DocumentError> for InvalidDocument {
     fn from(error: DocumentError) -> Self {
         match error {
-            // The parser quotes the word, which may be the value of a key.
+            // The parser's message quotes the offending word, which may be a secret KV value.
             DocumentError::Syntax { line, column, message } if message.contains("a text is written") => {
                 Self::BareWord { line, column }
             }
@@ -95,7 +95,7 @@ impl From<DocumentError> for InvalidDocument {
 impl From<Reply> for InvalidDocument {
     fn from(refusal: Reply) -> Self {
         let text = String::from_utf8_lossy(&refusal.body);
-        // These describe a request, of which there is none yet.
+        // These prefixes refer to a request, and none has been sent, so they are removed.
         let prefixes = ["Request decode failed: ", "json: ", "raft apply failed: "];
         Self::Refused(prefixes.into_iter().fold(text.trim_end(), str::trim_start_matches).to_owned())
     }
@@ -106,7 +106,7 @@ pub(super) fn kinds() -> impl Iterator<Item = &'static str> {
     Kind::documents().map(Kind::as_str).chain([KEYS, SCOPE])
 }
 
-/// The text of a file, as any editor has saved it.
+/// Decodes a file in any supported encoding, and converts CRLF line ends to LF.
 pub(super) fn text(bytes: &[u8]) -> Result<String, InvalidDocument> {
     // Line ends matter in heredocs, such as the rules of a policy.
     Ok(encoding::decode(bytes)?.replace("\r\n", "\n"))
@@ -158,14 +158,14 @@ pub(super) fn policy_with_rules(mut fields: Map<String, Value>, rules: String) -
     definition(Kind::Policy, fields, policies::normalize)
 }
 
-/// A policy, a role or a query.
+/// Decodes and validates the document of a policy, a role or a prepared query.
 fn definition(
     kind: Kind,
     mut fields: Map<String, Value>,
     normalize: fn(&Value) -> Result<Value, Reply>,
 ) -> Result<Object, InvalidDocument> {
     let given = json::Object::from(&fields);
-    // The template without a name applies to all services.
+    // A query template may have an empty name: it then matches all services.
     let is_template =
         given.object("Template")?.is_some_and(|template| template.string("Type").is_ok_and(|word| !word.is_empty()));
     if given.string("Name")?.is_empty() && !(kind == Kind::Query && is_template) {
@@ -210,7 +210,7 @@ fn keys(object: &json::Object<'_>) -> Result<Document, InvalidDocument> {
     let mut values = Vec::new();
     for field in ["Values", "Base64"] {
         for (name, value) in object.object(field)?.iter().flat_map(json::Object::iter) {
-            // A number would lose its spelling, as in 1.10.
+            // Values must be strings, since parsing a number would change its text: 1.10 would become 1.1.
             let text = value.as_str().ok_or_else(|| InvalidDocument::NotText(name.to_owned()))?;
             let value = if field == "Values" {
                 STANDARD.encode(text)
@@ -233,7 +233,7 @@ fn scope(object: &json::Object<'_>) -> Result<Document, InvalidDocument> {
     if patterns.is_empty() { Err(InvalidDocument::Missing("patterns in Owns")) } else { Ok(Document::Scope(patterns)) }
 }
 
-/// Refuses an object with other fields than these.
+/// Fails if the object has a field that is not in `known`.
 pub(super) fn check_fields(object: &json::Object<'_>, known: &[&'static str]) -> Result<(), InvalidDocument> {
     match object.iter().find(|(name, _)| !known.iter().any(|field| same(field, name))) {
         Some((name, _)) => {
@@ -250,13 +250,13 @@ fn check_spellings(object: &json::Object<'_>) -> Result<(), InvalidDocument> {
     repeated.map_or(Ok(()), |(name, _)| Err(InvalidDocument::Twice(name.to_owned())))
 }
 
-/// Whether the document of an object declares that very object. Stored ones may break today's rules.
+/// Whether an object's document decodes to the same object. A stored object may violate the current validation.
 pub(super) fn is_declarable(object: &Object) -> bool {
     let Value::Object(fields) = object.document() else { return true };
     matches!(decode(fields), Ok(Document::Object(decoded)) if decoded.equals(object))
 }
 
-/// The files of `apply`: see [`crate::malformed`].
+/// Decodes arbitrary bytes as a file of `apply`, for the tests of [`crate::malformed`].
 #[cfg(feature = "malformed")]
 pub(crate) fn malformed(bytes: &[u8]) -> lictor_base::malformed::Verdict {
     if let Document::Object(object) = parse(bytes).map_err(|error| error.to_string())? {

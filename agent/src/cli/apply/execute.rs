@@ -14,9 +14,9 @@ use crate::cli::progress::Progress;
 use lictor_client::Request;
 use serde_json::Value;
 
-/// The default of `limits.kv_max_value_size`.
+/// The default of `limits.kv_max_value_size`, in bytes.
 const VALUE_MAX: usize = 512 << 10;
-/// The limit of one transaction.
+/// Maximum number of operations in one transaction.
 const OPERATIONS_MAX: usize = 128;
 
 /// How far a plan was executed.
@@ -44,7 +44,7 @@ enum StepError {
     Read(ClientError),
     #[error("{}", .0.message_with_missing_rule())]
     Write(ClientError),
-    /// An earlier request of the step was written.
+    /// A request failed after an earlier request of the same step had succeeded.
     #[error("{}", .0.message_with_missing_rule())]
     Partial(ClientError),
 }
@@ -53,7 +53,7 @@ impl StepError {
     fn may_have_written(&self) -> bool {
         match self {
             Self::Conflict | Self::Read(_) => false,
-            // Consul's status for an invalid request is 500 too. A proxy may send the higher ones.
+            // Status 500 is no evidence of a write: Consul uses it for invalid requests. 502 and 504 come from a proxy.
             Self::Write(ClientError::Status { status, is_outcome_unknown, .. }) => {
                 *is_outcome_unknown || matches!(status, 502 | 504)
             }
@@ -87,7 +87,7 @@ pub(super) fn check_sizes(client: &Client, plan: &Plan<'_>) -> Result<(), LargeV
     if size > max { Err(LargeValue { label: key.label(), size, max }) } else { Ok(()) }
 }
 
-/// The writes of the steps that are about keys. A key keeps its flags.
+/// The check-and-set operations for the steps that change KV keys. An existing key keeps its flags.
 pub(super) fn key_operations<'a>(steps: &'a [Step<'_>]) -> Vec<Operation<'a>> {
     let operation = |step: &'a Step<'_>| {
         let (index, flags) = step.old().map_or((0, 0), |old| (old.modify_index, old.flags));
@@ -109,7 +109,7 @@ pub(super) fn run(connection: &Connection, plan: &Plan<'_>) -> Outcome {
 }
 
 impl Failure {
-    /// `steps`: how many the failed request belongs to.
+    /// Describes a failed request that covers this number of `steps`.
     fn new(subject: String, cause: StepError, steps: usize) -> Self {
         Self { subject, unknown: if cause.may_have_written() { steps } else { 0 }, cause }
     }
@@ -155,7 +155,7 @@ fn write(connection: &Connection, step: &Step<'_>) -> Result<(), StepError> {
             if response.json().map_err(StepError::Write)? { Ok(()) } else { Err(StepError::Conflict) }
         }
         Content::Definition(fields) => {
-            // The servers refuse a second object of the same name.
+            // A creation needs no check for conflicts: the servers refuse a second object of the same name.
             step.old().map_or(Ok(()), |old| check_unchanged(connection, old))?;
             let path = definition_path(*kind, step.old().map_or("", |old| &old.uuid));
             let request = match step {
@@ -178,12 +178,12 @@ fn check_unchanged(connection: &Connection, old: &Stored) -> Result<(), StepErro
             .transpose()
     };
     let row: Value = read().map_err(StepError::Read)?.unwrap_or_default();
-    // A query comes in a list of one.
+    // The API returns a prepared query as a list with one element.
     let row = row.get(0).unwrap_or(&row);
     if row["ModifyIndex"] == old.modify_index { Ok(()) } else { Err(StepError::Conflict) }
 }
 
-/// Writes each node in one transaction, and those that exchange services in a common one, as far as that can hold them.
+/// Writes each node in one transaction, if it fits. Consecutive nodes that exchange services share a transaction.
 fn write_nodes(
     connection: &Connection,
     steps: &[Step<'_>],
@@ -214,7 +214,7 @@ fn write_nodes(
     Ok(())
 }
 
-/// The node of a step with the latest results of its checks, if it is as the plan has read it otherwise.
+/// Reads a step's node again. Fails if anything but its check results has changed since the plan was made.
 fn read_unchanged(connection: &Connection, step: &Step<'_>) -> Result<Option<ExternalNode>, StepError> {
     let (node, has_hidden) = connection.node(&step.subject().name).map_err(StepError::Read)?.unzip();
     let is_deleting_hidden = step.new_object().is_none() && has_hidden == Some(true);
@@ -223,7 +223,7 @@ fn read_unchanged(connection: &Connection, step: &Step<'_>) -> Result<Option<Ext
     if is_unchanged && !is_deleting_hidden { Ok(node) } else { Err(StepError::Conflict) }
 }
 
-/// As few transactions as the servers' limits allow. Only a group that is too large by itself is divided.
+/// Packs groups of operations into as few transactions as the limits allow. Splits only a group that is too large.
 fn transactions(groups: &[Vec<Value>]) -> impl Iterator<Item = Request> + use<> {
     let mut batches = Vec::<(Vec<Value>, usize)>::new();
     for group in groups.iter().flat_map(|group| group.chunks(OPERATIONS_MAX)) {

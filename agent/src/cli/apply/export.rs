@@ -23,9 +23,9 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-/// What is escaped in the name of a file.
+/// The characters that are percent-encoded in a file name.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
-/// Maximum length of that name. A longer one ends with a hash instead.
+/// Maximum length of a file name in bytes. A longer name is shortened, and ends with a hash.
 const NAME_MAX: usize = 128;
 /// The names of devices on Windows, where a repository with such a file cannot be checked out.
 const DEVICES: [&str; 6] = ["aux", "com", "con", "lpt", "nul", "prn"];
@@ -103,7 +103,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             owns = exported_names(&cluster, &declaration.scope);
         }
     }
-    // It is written last, so that an interrupted export owns nothing that it lacks.
+    // The scope is written last, so that an interrupted export does not own objects whose documents are missing.
     if !owns.is_empty() {
         documents.push((format!("{SCOPE}.json").into(), json!({"Kind": SCOPE, "Owns": owns})));
     }
@@ -116,7 +116,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     })
 }
 
-/// Patterns that match the exported objects, and no hidden ones. A name with `*` would match others, too.
+/// One scope pattern for each exported object. Names with `*` are skipped, since they would match other objects too.
 fn exported_names(cluster: &Cluster, scope: &Scope) -> Vec<String> {
     let objects = cluster.objects.values().filter(|stored| stored.exemption().is_none()).map(|stored| &stored.object);
     let named = objects.filter(|object| object.kind != Kind::Key && !object.name.contains('*'));
@@ -163,12 +163,12 @@ pub(super) fn documents(cluster: &Cluster, scope: &Scope) -> (Vec<(PathBuf, Valu
     (documents, notes)
 }
 
-/// A document drops one leading slash of its prefix.
+/// A key prefix as a document must spell it, given that decoding drops one leading slash.
 fn written_prefix(prefix: &str) -> String {
     if prefix.is_empty() || prefix.starts_with('/') { format!("/{prefix}") } else { prefix.to_owned() }
 }
 
-/// `KIND/NAME.json`, with a name that is not hidden, and that every system allows.
+/// The path `KIND/NAME.json` of a document. The name is escaped so that the file is not hidden and valid on any OS.
 pub(super) fn file_path(kind: &str, name: &str) -> PathBuf {
     let mut escaped = utf8_percent_encode(name, ESCAPED).to_string();
     let stem = escaped.split('.').next().unwrap_or_default().trim_end_matches(|c: char| c.is_ascii_digit());
@@ -182,7 +182,7 @@ pub(super) fn file_path(kind: &str, name: &str) -> PathBuf {
     Path::new(kind).join(escaped + ".json")
 }
 
-/// Writes all files or none. Only its owner may read the directory, since the values of keys may be secret.
+/// Writes all documents or none, into a directory that only its owner may read, since KV values may be secret.
 fn write_all(directory: &Path, documents: &[(PathBuf, Value)]) -> Result<(), ExportError> {
     let parent = directory.parent().map_or(Ok(()), fs::create_dir_all);
     parent

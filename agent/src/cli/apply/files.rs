@@ -23,11 +23,11 @@ use std::{fmt, io};
 
 /// Maximum size of all files together, in MiB. With the next two limits, a run takes less than 512 MiB of memory.
 pub(super) const TOTAL_MIB_MAX: u64 = 32;
-/// Maximum number of objects, each key being one.
+/// Maximum number of declared objects. Each KV key counts as one.
 const OBJECTS_MAX: usize = 100_000;
-/// The number of objects that an external node counts as, and each of its services and checks.
+/// How many objects each catalog row (an external node, a service or a check) counts as towards `OBJECTS_MAX`.
 const ROW_WEIGHT: usize = 3;
-/// Maximum number of values in all documents, each block and list being one too.
+/// Maximum number of values in all documents together. Each block and each list counts as a value too.
 const VALUES_MAX: usize = 500_000;
 /// Maximum number of errors in a message.
 const LISTED_MAX: usize = 20;
@@ -111,7 +111,7 @@ struct FileError {
     problem: Problem,
 }
 
-/// The mistakes in the files, one on each line.
+/// The errors found in the files, displayed one per line.
 #[derive(Debug)]
 pub(super) struct FileErrors(Vec<FileError>);
 
@@ -167,11 +167,11 @@ struct Reader {
     declaration: Declaration,
     /// The directories that are applied.
     roots: Vec<PathBuf>,
-    /// The bytes of the files so far, and of the prefixes in the names of keys.
+    /// The total size in bytes of the files read so far, plus that of the prefixes added to key names.
     size: u64,
-    /// The values in the documents so far.
+    /// The number of values in the documents read so far.
     values: usize,
-    /// The objects so far, by their weights.
+    /// The number of objects declared so far, with catalog rows weighted by `ROW_WEIGHT`.
     objects: usize,
 }
 
@@ -183,9 +183,9 @@ impl Reader {
         for path in paths {
             for file in document_files(path)? {
                 let real = real_path(&file);
-                // A `Directory` usually lies below its document, so its files need not be parsed.
+                // Sorted by depth, so that a document is usually read before its `Directory`, whose files are skipped.
                 let known = files.entry((real.components().count(), real)).or_insert_with(|| file.clone());
-                // A document stays one, also if a link with another extension leads to it.
+                // Of several paths to one file, prefer one that has the extension of a document.
                 if is_document(&file) {
                     *known = file;
                 }
@@ -217,7 +217,7 @@ impl Reader {
 
         let mut remaining = Vec::new();
         for (real, file, document) in documents {
-            // A document that another names as its `RulesFile` stays one.
+            // A valid document is kept, even if another document names it as its `RulesFile`.
             let is_in_directory = real.ancestors().skip(1).any(|parent| contents.contains(parent));
             if !is_in_directory && !(document.is_err() && contents.contains(&real)) {
                 remaining.push((file, document));
@@ -288,7 +288,7 @@ impl Reader {
         )
     }
 
-    /// The path in a field of a document. A document must not publish other files of the machine that applies it.
+    /// Resolves a path in a document. Refuses hidden files and those outside `roots`, which `apply` must not publish.
     fn confined(&self, field: &'static str, file: &Path, written: &str) -> Result<PathBuf, Problem> {
         let path = beside(file, written);
         let real = real_path(&path);
@@ -356,7 +356,7 @@ fn count_values(value: &Value) -> usize {
     }
 }
 
-/// The file that a path names, or else the `.hcl` and `.json` files below it, and those that may hold configuration too.
+/// Lists `path` if it is a file, or else the `.hcl` and `.json` files below it and others that may hold configuration.
 fn document_files(path: &Path) -> Result<Vec<PathBuf>, FileError> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
@@ -379,8 +379,8 @@ fn list(root: &Path, purpose: Purpose) -> Result<Vec<DirEntry>, FileError> {
     walk::files(root, purpose).map_err(|(path, error)| Problem::from(error).at(&path))
 }
 
-/// The problem of a file that is no document by its name, but looks like Consul's configuration. One that cannot be read
-/// may be a private key or a program, and is none.
+/// Reports a file that looks like Consul's configuration but lacks a document's extension. An unreadable file is
+/// ignored, since it may be a private key or a program.
 fn other_format(file: &Path) -> Option<Problem> {
     let mut bytes = Vec::new();
     File::open(file).ok()?.take(TOTAL_MIB_MAX << 20).read_to_end(&mut bytes).ok()?;
@@ -388,12 +388,12 @@ fn other_format(file: &Path) -> Option<Problem> {
     formats::of_other_file(file, &text).map(Problem::Format)
 }
 
-/// A path that is relative to a document. It has no final slash, which would follow a link.
+/// Resolves `path` relative to the directory of `file`. Drops a trailing slash, which would follow a symbolic link.
 fn beside(file: &Path, path: &str) -> PathBuf {
     Path::new(".").join(file).with_file_name(path).components().collect()
 }
 
-/// One name for a file, however it was reached. Reading it has the better error if there is none.
+/// The canonical path of a file, or `path` itself if that fails: the later read then reports a clearer error.
 fn real_path(path: &Path) -> PathBuf {
     path.canonicalize().unwrap_or_else(|_| path.to_owned())
 }

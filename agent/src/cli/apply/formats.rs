@@ -10,11 +10,11 @@ use std::path::Path;
 /// The extensions of files that may hold such configuration. Scripts and documentation often quote it, and are not listed.
 const EXTENSIONS: &str = "acl cfg conf ctmpl erb gotmpl j2 jinja jinja2 json5 jsonc jsonnet policy rules template tf tftpl tmpl \
                           tofu toml tpl yaml yml";
-/// Keys by which the file of an agent is known.
+/// Keys that identify a file as an agent's configuration.
 const AGENT_KEYS: [&str; 9] =
     ["acl", "check", "checks", "data_dir", "datacenter", "retry_join", "server", "service", "services"];
 
-/// What a file is, if it is no document.
+/// The recognized formats of files that hold Consul's configuration but are not documents of `apply`.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum OtherFormat {
     #[error("it is a Kubernetes resource in {0}, which apply does not read; write it as a config entry in HCL or JSON")]
@@ -48,7 +48,7 @@ pub(super) fn is_candidate(path: &Path) -> bool {
     extension.is_empty() || EXTENSIONS.split(' ').any(|known| known == extension)
 }
 
-/// For a file whose extension is not that of a document.
+/// Recognizes Consul's configuration in a file that lacks the extension of a document.
 pub(super) fn of_other_file(path: &Path, text: &str) -> Option<OtherFormat> {
     let has_kind = |line: &str| {
         field(line).is_some_and(|(key, kind)| same(key, "Kind") && document::kinds().any(|known| known == kind))
@@ -62,7 +62,7 @@ pub(super) fn of_other_file(path: &Path, text: &str) -> Option<OtherFormat> {
             of_yaml.any(has_kind).then(|| OtherFormat::Document("YAML".to_owned()))
         }
         "tf" | "tofu" => text.lines().any(is_terraform_resource).then_some(OtherFormat::Terraform),
-        // A README, a Makefile or a script may quote a document, but is none as a whole.
+        // A README, a Makefile or a script may quote a document, but does not parse as one.
         "" if parse_once(text).is_err() => None,
         "toml" if text.lines().any(has_kind) => Some(OtherFormat::Document("TOML".to_owned())),
         "" if text.lines().any(has_kind) => Some(OtherFormat::Document("a file without an extension".to_owned())),
@@ -71,7 +71,7 @@ pub(super) fn of_other_file(path: &Path, text: &str) -> Option<OtherFormat> {
     }
 }
 
-/// For a file that was read as a document, but has no known `Kind`.
+/// Recognizes the format of a file that was read as a document, but has no known `Kind`.
 pub(super) fn of_refused_file(path: &Path, text: &str) -> Option<OtherFormat> {
     let has_key =
         |keys: &[&str]| text.lines().filter_map(field).any(|(key, _)| keys.iter().any(|known| same(known, key)));
@@ -95,7 +95,7 @@ fn is_terraform_resource(line: &str) -> bool {
     line.strip_prefix("resource ").is_some_and(|rest| rest.trim_start_matches('"').starts_with("consul_"))
 }
 
-/// The annotations of pods have that domain too.
+/// Whether `apiVersion` names a Consul resource. The domain alone proves nothing, since pod annotations use it too.
 fn is_kubernetes_resource(text: &str) -> bool {
     let mut fields = text.split(['\n', ',']).filter_map(field);
     fields.any(|(key, value)| key == "apiVersion" && value.starts_with("consul.hashicorp.com/"))
@@ -108,7 +108,7 @@ fn policy(path: &Path, text: &str) -> Option<OtherFormat> {
     Some(OtherFormat::Policy { name, file: escape::line(&file).to_string() })
 }
 
-/// The key at the start of a line, and the first word of its value, in any of these formats.
+/// The key at the start of a line, and the first word of its value, in formats such as HCL, JSON, YAML and TOML.
 fn field(line: &str) -> Option<(&str, &str)> {
     let (key, rest) = line.trim_start_matches([' ', '\t', '-', '{', '[']).split_once([':', '=', '{'])?;
     let value = rest.trim_start_matches([' ', '\t', '"', '\'']).split([' ', '"', '\'', ',', '\r']).next()?;

@@ -33,7 +33,7 @@ pub(super) struct IntentionOrder {
 }
 
 impl IntentionOrder {
-    /// `allows_by_default` is `None` if it is unknown, and the order must then be safe with both.
+    /// Computes a safe order. If `allows_by_default` is `None`, the order must be safe with either default.
     pub(super) fn new(steps: &[Step<'_>], allows_by_default: Option<bool>) -> Result<Self, UnsafeOrder> {
         let mut order = Self::default();
         let Some(wildcard) = steps.iter().find(|step| is_wildcard(step)).map(versions) else { return Ok(order) };
@@ -75,7 +75,7 @@ fn is_wildcard(step: &Step<'_>) -> bool {
     step.subject().kind == KIND && step.subject().name == WILDCARD
 }
 
-/// What applies to a caller that no intention matches. It is read only if the order depends on it.
+/// Whether a caller that no intention matches is allowed. The agent is queried only if the order depends on that.
 pub(super) fn allows_by_default(client: &Client, steps: &[Step<'_>]) -> Option<bool> {
     steps.iter().find(|step| is_wildcard(step))?;
     let request = Request::get("/v1/connect/intentions/match").query("by", "destination").query("name", WILDCARD);
@@ -93,7 +93,7 @@ enum Decision<'a> {
 /// The decisions of one entry, by source.
 type Sources<'a> = BTreeMap<&'a str, Decision<'a>>;
 
-/// The entry before the step, and after it.
+/// The decisions of a step's intentions entry before and after the step.
 fn versions<'a>(step: &'a Step<'_>) -> [Sources<'a>; 2] {
     [step.old().map(|old| &old.object), step.new_object()].map(|object| {
         let Some(ConfigEntry::ServiceIntentions(entry)) = object.and_then(Object::as_entry).map(AsRef::as_ref) else {
@@ -109,7 +109,7 @@ fn versions<'a>(step: &'a Step<'_>) -> [Sources<'a>; 2] {
     })
 }
 
-/// The state in which only one of the two entries is written.
+/// The effects on callers while only one of two entries, a service's own and that of `*`, has been written.
 #[derive(Default)]
 struct Interim<'a> {
     /// A caller that may send requests that neither version allows.
@@ -119,7 +119,7 @@ struct Interim<'a> {
 }
 
 impl<'a> Interim<'a> {
-    /// `interim`: the versions of the service's own entry and of that of `*`, where 0 is the old one.
+    /// Evaluates the state `interim`, a pair of indexes into `own` and `wildcard`: 0 is the old entry, 1 the new one.
     fn new(own: &[Sources<'a>; 2], wildcard: &[Sources<'a>; 2], interim: (usize, usize), defaults: &[bool]) -> Self {
         let callers = own.iter().chain(wildcard).flat_map(Sources::keys).copied().chain([WILDCARD]);
         let mut state = Self::default();

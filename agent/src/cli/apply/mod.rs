@@ -89,7 +89,7 @@ fn apply(matches: &ArgMatches, environment: &Environment, format: Format) -> Res
     let connection = Connection::new(environment.client(matches)?)?;
     let cluster = cluster::read(&connection, &declaration, prunes)?;
     let mut plan = Plan::new(&declaration, &cluster, prunes).map_err(CommandError::refused)?;
-    // Before the order, which would take an object that the token may not read for a missing one.
+    // Permissions are checked before sorting, which would treat an object that the token may not read as missing.
     let missing = permissions::missing(&connection.client, &plan, &cluster, &declaration.scope)?;
     if missing.has_reads || !(is_preview || missing.is_empty()) {
         return Err(CommandError::Refused(format!("Nothing was written, because {missing}")));
@@ -111,7 +111,7 @@ fn apply(matches: &ArgMatches, environment: &Environment, format: Format) -> Res
         return Ok(report.output(format, if plan.steps.is_empty() { 0 } else { DRIFT }));
     }
 
-    // The plan is in the log even if the command is killed.
+    // The plan is printed before any write, so that a CI log has it even if the command is killed.
     if format == Format::Pretty && report.output(format, 0).print() != ExitCode::SUCCESS {
         return Err(CommandError::refused("Nothing was written, because the plan could not be shown."));
     }

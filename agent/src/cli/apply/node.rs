@@ -19,26 +19,26 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The field by which the document of a stored node differs until a file has adopted it.
+/// A field that marks the document of a stored node without `external-node=true`, so that `apply` sees a difference.
 pub(super) const UNADOPTED: &str = "Unadopted";
-/// Every agent gives its node this metadata, before the leader adds its check.
+/// A node metadata key that every agent sets. It identifies an agent's node before the leader adds `serfHealth`.
 const AGENT_META: &str = "consul-network-segment";
 
-/// A node without an agent. Rows are listed by their folded IDs.
+/// A node without an agent, with its services and checks. The maps are keyed by lower-case IDs.
 #[derive(Clone, Debug)]
 pub(super) struct ExternalNode {
     pub(super) node: Node,
     pub(super) services: BTreeMap<Arc<str>, Arc<Service>>,
-    /// By their instance, which is empty for the node, and their ID. Without those that lictor adds.
+    /// The checks by service ID (empty for a node check) and check ID, except those that lictor adds itself.
     pub(super) checks: BTreeMap<(String, String), Arc<Check>>,
-    /// The check that monitors add for their pings.
+    /// The check in which monitors record the result of pinging the node.
     pub(super) ping: Option<Arc<Check>>,
     /// What an agent would log about the definitions in its document.
     pub(super) warnings: Vec<String>,
 }
 
 impl ExternalNode {
-    /// From its document.
+    /// Decodes a node from its document.
     pub(super) fn decode(document: &Object<'_>) -> Result<Self, InvalidDocument> {
         check_fields(document, &["Kind", "Name", "Address", "TaggedAddresses", "Meta", "Services", "Checks"])?;
         let name = document.string("Name")?;
@@ -80,7 +80,7 @@ impl ExternalNode {
         }
     }
 
-    /// From a response of `internal/ui/nodes`.
+    /// Decodes a node from a response of `internal/ui/nodes`.
     pub(super) fn from_dump(dump: &Value) -> Result<Self, Bad> {
         let dump = Object::of(dump)?;
         let node = registration::read_node(dump.parse()?)?;
@@ -95,7 +95,7 @@ impl ExternalNode {
         &self.node.name
     }
 
-    /// Whether it is the node of an agent, a mirror or the shared port.
+    /// Whether the node is not external: it belongs to an agent, the migration bridge or the servers' shared port.
     pub(super) fn is_of_agent(&self) -> bool {
         self.node.is_mirror()
             || is_shared_node(self.name())
@@ -103,12 +103,12 @@ impl ExternalNode {
             || (!self.is_adopted() && self.node.meta.contains_key(AGENT_META))
     }
 
-    /// Whether it has the metadata that a document gives it.
+    /// Whether the node has the metadata `external-node=true`, which applying its document sets.
     pub(super) fn is_adopted(&self) -> bool {
         self.node.meta.get(EXTERNAL).is_some_and(|value| value == "true")
     }
 
-    /// The number of rows that it has in the catalog.
+    /// The number of the node's rows in the catalog: the node itself, its services and its checks.
     pub(super) fn rows(&self) -> usize {
         1 + self.services.len() + self.checks.len()
     }
@@ -137,7 +137,7 @@ impl ExternalNode {
         Self { checks: checks.collect(), ..self.clone() }
     }
 
-    /// What a stored node becomes by this declaration. `remarks` gets what stays although it may differ.
+    /// The result of applying this declared node to `stored`. Adds to `remarks` what is kept although not declared.
     pub(super) fn applied_to(&self, stored: &Self, prunes: bool, remarks: &mut Vec<String>) -> Self {
         let mut new = self.clone();
         new.node.name = stored.node.name.clone();
@@ -198,8 +198,8 @@ impl ExternalNode {
         }
     }
 
-    /// A stored check that the declaration gives to another owner, although its instance stays in this version, and would
-    /// then pass unchecked.
+    /// Finds a stored check that `declared` moves away from an undeclared instance that this node keeps. Without its
+    /// check, that instance would count as passing.
     pub(super) fn check_taken_from<'a>(&self, stored: &'a Self, declared: &Self) -> Option<&'a Check> {
         let ids = declared.checks_by_id();
         let undeclared = self.services.keys().filter(|id| !declared.services.contains_key(*id));
@@ -227,7 +227,7 @@ impl ExternalNode {
 
     pub(super) fn service_document(&self, id: &str) -> Option<Value> {
         let mut service = with_agent_defaults(Service::clone(self.services.get(id)?));
-        // Written out, the default addresses would stay when the file gets another address.
+        // Default tagged addresses are omitted: in the file, they would not follow a change of the service's address.
         let defaults =
             with_agent_defaults(Service { address: service.address.clone(), port: service.port, ..Service::default() });
         service.tagged_addresses.retain(|tag, address| defaults.tagged_addresses.get(tag) != Some(address));
@@ -242,7 +242,7 @@ impl ExternalNode {
         Some(document)
     }
 
-    /// The checks of the instance with this folded ID, or of the node if that is empty.
+    /// The checks of the instance with this lower-case ID, or of the node if the ID is empty.
     pub(super) fn checks_of(&self, id: &str) -> impl Iterator<Item = &Check> + use<'_> {
         let owner = id.to_owned();
         let from_owner = self.checks.range((owner.clone(), String::new())..);

@@ -12,13 +12,13 @@ use std::collections::{BTreeMap, BTreeSet};
 /// What is written for one node, in order.
 #[derive(Default)]
 pub(super) struct Writes {
-    /// The registrations of instances that are only added. In a transaction, their checks would need `node:write`.
+    /// Catalog registrations of added instances. In a transaction, their checks would need `node:write`.
     pub(super) registrations: Vec<Value>,
-    /// Operations of a transaction. If one cannot hold them all, those of each group still go together.
+    /// Transaction operations in groups. If several transactions are needed, each group stays within one.
     pub(super) groups: Vec<Vec<Value>>,
 }
 
-/// What a change does to the services that have a usable instance on its node, in the order of writing.
+/// Whether a change removes a service's last usable instance from its node. Changes are written in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Effect {
     NoLoss,
@@ -40,7 +40,7 @@ impl<'a> NodeChange<'a> {
     }
 
     fn changes_instance(self, id: &str) -> bool {
-        // The result of a check without a target belongs to the address of its instance.
+        // A check that another program updates must be rewritten, losing its result, when its instance changes address.
         let moves = |(old, new): (&ExternalNode, &ExternalNode)| {
             old.address_of(id) != new.address_of(id)
                 && new.checks_of(id).any(|check| monitored_definition(check).is_none())
@@ -84,7 +84,7 @@ impl<'a> NodeChange<'a> {
         }
     }
 
-    /// `planned`: the results of all nodes, as the plan has read them.
+    /// The requests that make this change. `planned` has the check results of all nodes when the plan was made.
     pub(super) fn writes(self, planned: &Results<'_>) -> Writes {
         let mut writes = Writes::default();
         let Some(new) = self.new else {
@@ -125,13 +125,13 @@ impl<'a> NodeChange<'a> {
             let row = json!({"ID": id, "Node": &**name, "Address": address, "TaggedAddresses": tagged_addresses, "Meta": meta});
             let ping = self.ping(new, planned).map(|check| operation("Check", "set", json!(WireCheck::from(&check))));
             let head = [vec![operation("Node", "set", row)], checks.operations(""), Vec::from_iter(ping)].concat();
-            // The instances must lose the results of the old address before their node has the new one.
+            // An existing node is written last, so that its new address never appears with results from the old one.
             writes.groups.insert(if self.old.is_some() { writes.groups.len() } else { 0 }, head);
         }
         writes
     }
 
-    /// The check of monitors' pings, if the node has a new address or name. Its target is that address.
+    /// The ping check to write if the node's address or name is new, with the last result for that address, if any.
     fn ping(self, new: &ExternalNode, results: &Results<'_>) -> Option<Check> {
         if !new.is_pinged() || self.old.is_some_and(|old| old.node.address == new.node.address) {
             return None;
@@ -143,19 +143,19 @@ impl<'a> NodeChange<'a> {
     }
 }
 
-/// The checks of both versions of a node, by their folded IDs.
+/// The checks of the old and the new version of a node, by their lower-case IDs.
 struct CheckChange<'a> {
     change: NodeChange<'a>,
     new: &'a ExternalNode,
     stored: BTreeMap<String, &'a Check>,
     kept: BTreeMap<String, &'a Check>,
-    /// The latest first.
+    /// The known check results: first those just read from the node, then those from when the plan was made.
     results: [&'a Results<'a>; 2],
 }
 
 impl CheckChange<'_> {
-    /// The changed checks of an instance or of the node. Each has the result of its target, or else the status of its
-    /// definition.
+    /// The checks to write for the instance `owner`, or for the node if it is empty. Each keeps the last result for its
+    /// target, or else gets the initial status in its definition.
     fn rows(&self, owner: &str) -> Vec<Value> {
         let with_results = self.new.checks_of(owner).map(|check| {
             let measured = self.results.iter().find_map(|results| results.find(self.new, check)).unwrap_or(check);

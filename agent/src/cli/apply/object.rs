@@ -10,7 +10,7 @@ use lictor_catalog::query::HIDDEN;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// Maps whose keys users choose, and other objects in which an empty value means something.
+/// The fields whose content `trim` leaves alone: maps with user-chosen keys, and objects whose empty values matter.
 const VERBATIM: [&str; 8] =
     ["Arguments", "Config", "Header", "Meta", "NodeMeta", "ServiceMeta", "TaggedAddresses", "Weights"];
 /// The fields of policies, roles and queries that the servers generate.
@@ -53,7 +53,7 @@ impl Kind {
     }
 }
 
-/// What identifies an object. Only the names of keys differ by case.
+/// An object's identity: its kind and name. Only the names of KV keys are case-sensitive.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Id(Kind, String);
 
@@ -63,7 +63,7 @@ impl Id {
     }
 }
 
-/// An object without what the servers add to it.
+/// A declared or stored object, without the fields that the servers generate, such as IDs and indexes.
 #[derive(Clone, Debug)]
 pub(super) struct Object {
     pub(super) kind: Kind,
@@ -134,7 +134,7 @@ impl Object {
         if let Content::Entry(entry) = &self.content { Some(entry) } else { None }
     }
 
-    /// What the command that writes only this object warns of.
+    /// The warnings that the object's own command, such as `config write`, would print.
     pub(super) fn warnings(&self) -> Vec<String> {
         match &self.content {
             Content::Entry(entry) => support::warnings(entry),
@@ -163,7 +163,7 @@ impl Object {
         }
     }
 
-    /// The document that declares it. For a key, this is only its value.
+    /// The document that declares the object. For a KV key, this is only its value.
     pub(super) fn document(&self) -> Value {
         let mut fields = match &self.content {
             Content::Key(value) => return value.as_str().into(),
@@ -190,7 +190,7 @@ impl Object {
     }
 }
 
-/// Removes these fields at any depth, and those that are empty, zero or false.
+/// Removes the `ignored` fields at any depth, and the fields that are empty, zero or false.
 pub(super) fn trim(value: &mut Value, ignored: &[&str]) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(|item| trim(item, ignored)),

@@ -32,7 +32,7 @@ const ENTRY_ORDER: [mesh::Kind; 10] = {
 /// Maximum number of reasons in an error.
 const LISTED_MAX: usize = 20;
 
-/// Why the steps can be taken in no order.
+/// Why the steps have no valid order.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum OrderError {
     #[error("{}: the policy {policy:?} is neither declared nor stored. Nothing was written.", file.display())]
@@ -47,7 +47,7 @@ pub(super) enum OrderError {
     Intentions(#[from] UnsafeOrder),
 }
 
-/// `allows_by_default`: what applies to a caller that no intention matches, if that is known.
+/// Sorts the plan's steps. `allows_by_default` says whether a caller that no intention matches is allowed, if known.
 pub(super) fn sort(
     plan: &mut Plan<'_>,
     declaration: &Declaration,
@@ -83,11 +83,11 @@ fn rank(step: &Step<'_>) -> (Kind, usize, bool, bool) {
     let is_deletion = step.new_object().is_none();
     let Kind::Entry(kind) = subject.kind else { return (subject.kind, 0, false, is_deletion) };
     let position = ENTRY_ORDER.iter().position(|known| *known == kind).unwrap_or(ENTRY_ORDER.len());
-    // The intentions of `*` would otherwise decide for a service before its own do.
+    // `*` is written last, so that its intentions do not apply to a service before the service's own exist.
     (Kind::Entry(mesh::Kind::Mesh), position, subject.name == WILDCARD, is_deletion)
 }
 
-/// Takes the writes that a copy of the table accepts. Only when there are none, it takes the deletions that it accepts.
+/// Orders the steps for config entries by trying them on a copy of the table. Valid writes go before valid deletions.
 fn sort_entries<'a>(
     mut pending: [Vec<Step<'a>>; 2],
     mut intentions: IntentionOrder,

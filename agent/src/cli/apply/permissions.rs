@@ -19,7 +19,7 @@ const KEYS_MAX: usize = 10;
 /// The rules that a token lacks.
 pub(super) struct MissingRules {
     rules: BTreeSet<Rule>,
-    /// Whether an object that seems to be absent may only be hidden.
+    /// Whether read rules are missing too, so that an object that seems absent may only be hidden.
     pub(super) has_reads: bool,
 }
 
@@ -62,11 +62,11 @@ pub(super) fn missing(
     Ok(MissingRules { rules: shortened(rules, scope), has_reads })
 }
 
-/// The rules with which a step can be written, or its object read.
+/// The ACL rules needed to write a step, or to read its object, depending on `access`.
 fn needs(step: &Step<'_>, access: Access) -> Vec<Rule> {
     let subject = step.subject();
     let rule = |resource, name: &str| Right::new(access, resource, name).rule();
-    // Rules distinguish case, so the stored spelling needs one too.
+    // Rules are case-sensitive, so the stored spelling of the name needs its own rule.
     let names = [subject].into_iter().chain(step.old().map(|old| &old.object)).map(|object| object.name.as_str());
 
     match subject.kind {
@@ -106,7 +106,7 @@ fn denied(client: &Client, rules: BTreeSet<Rule>) -> Result<BTreeSet<Rule>, Clie
     Ok(denied)
 }
 
-/// Drops the reads that a write includes, and replaces the rules for many keys by one for their prefix.
+/// Drops the read rules that a write rule implies, and replaces the rules for many keys with one for their prefix.
 fn shortened(mut rules: BTreeSet<Rule>, scope: &Scope) -> BTreeSet<Rule> {
     let writes = Vec::from_iter(rules.iter().filter(|rule| rule.level == Level::Write).cloned());
     for rule in writes {

@@ -17,17 +17,17 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-/// What makes the cluster match the files.
+/// The steps that make the cluster match the files.
 #[derive(Debug, Default)]
 pub(super) struct Plan<'a> {
     pub(super) steps: Vec<Step<'a>>,
     /// The number of declared objects without a step.
     pub(super) unchanged: usize,
-    /// What differs from the files, or may, and stays so.
+    /// Notes on actual or possible differences from the files that the plan leaves in place.
     pub(super) remarks: Vec<(&'a Object, String)>,
     /// The owned objects that pruning skips.
     pub(super) exempt: Vec<(&'a Object, Protection)>,
-    /// The checks of the nodes that the files declare or own.
+    /// The stored check results of the nodes that the files declare or own.
     pub(super) results: Results<'a>,
 }
 
@@ -54,7 +54,7 @@ impl Step<'_> {
         }
     }
 
-    /// The object that it writes, or else the one that it deletes.
+    /// The object that the step writes or deletes.
     pub(super) fn subject(&self) -> &Object {
         match self {
             Self::Create(new) | Self::Update(_, new) => new,
@@ -87,7 +87,7 @@ pub(super) enum PlanError {
 }
 
 impl<'a> Plan<'a> {
-    /// The steps are not in order yet.
+    /// Compares the declared objects with the stored ones. The steps are not sorted yet.
     pub(super) fn new(declaration: &'a Declaration, cluster: &'a Cluster, prunes: bool) -> Result<Self, PlanError> {
         let is_own = |(id, old): &(&Id, &Stored)| {
             declaration.objects.contains_key(id) || declaration.scope.owns(old.object.kind, &old.object.name)
@@ -163,8 +163,8 @@ impl<'a> Plan<'a> {
         Ok(())
     }
 
-    /// A policy or a role that is in use is an error.
-    /// One that a binding rule may name through a variable stays, since no change of the files could end that use.
+    /// Fails if pruning would delete a policy or a role that is in use. If a binding rule may name it through a
+    /// variable, it is removed from `surplus` instead, since no change of the files could end that use.
     fn spare_used_acls(
         &mut self,
         surplus: &mut BTreeMap<&'a Id, &'a Stored>,
@@ -205,7 +205,7 @@ impl<'a> Plan<'a> {
 /// The instances that a new one may replace, by their service, address and port.
 type Instances<'a> = BTreeMap<(&'a str, (&'a str, u16)), &'a Service>;
 
-/// The stored instances that no file declares under their node and ID at their address.
+/// The stored instances that the files no longer declare with the same node, ID and address.
 fn replaceable_instances<'a>(nodes: &[&'a ExternalNode], declaration: &Declaration) -> Instances<'a> {
     let mut instances = Instances::new();
     for node in nodes {
@@ -219,7 +219,7 @@ fn replaceable_instances<'a>(nodes: &[&'a ExternalNode], declaration: &Declarati
     instances
 }
 
-/// What a node becomes by its declaration.
+/// The node that results from applying `declared` to `stored`.
 fn applied_node(
     declared: &ExternalNode,
     file: &Arc<Path>,
@@ -236,7 +236,7 @@ fn applied_node(
     Ok(new)
 }
 
-/// A role whose links are spelled as the policies are, which is how the servers show them. Any other object as it is.
+/// Gives a role's policy links the letter case of the policies' names, as the servers do. Other objects are unchanged.
 fn with_spelled_links<'a>(object: &'a Object, declaration: &Declaration, cluster: &Cluster) -> Cow<'a, Object> {
     let Content::Definition(fields) = &object.content else { return Cow::Borrowed(object) };
     let links =
@@ -253,7 +253,7 @@ pub(super) fn find_policy<'a>(name: &str, declaration: &'a Declaration, cluster:
     declared.or_else(|| cluster.objects.get(&id).map(|stored| &stored.object)).map(|policy| policy.name.as_str())
 }
 
-/// A declared object with those parts of the stored one that it does not replace; `None` if it has no such parts.
+/// Merges into a declared config entry the stored parts that it does not replace; `None` if there are none.
 fn with_omitted(declared: &Object, stored: &Object, prunes: bool, remarks: &mut Vec<String>) -> Option<Object> {
     if let ConfigEntry::InlineCertificate(certificate) = &**stored.as_entry()?
         && certificate.private_key == HIDDEN

@@ -18,9 +18,9 @@ use serde::Serialize;
 use serde_json::json;
 use std::collections::BTreeMap;
 
-/// The bytes of a hash that a digest shows.
+/// The number of hash bytes in a printed digest.
 const DIGEST_SIZE: usize = 6;
-/// Maximum width of the column of names. A longer name pushes only its own details.
+/// Maximum width of the name column, in characters. A longer name shifts only the rest of its own line.
 const NAME_WIDTH_MAX: usize = 60;
 /// Maximum number of names in a note.
 const NAMED_MAX: usize = 10;
@@ -34,7 +34,7 @@ const ADOPTION: &str = "is adopted, and gets the metadata external-node=true";
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Report<'a> {
     changes: Vec<Change<'a>>,
-    /// What differs from the files, or may, and stays so.
+    /// Notes on actual or possible differences from the files that the plan leaves in place.
     remarks: Vec<Row<'a>>,
     unchanged: usize,
     pub(super) digest: String,
@@ -142,7 +142,7 @@ impl<'a> Report<'a> {
         Output { stderr, code, ..shown }
     }
 
-    /// What follows the execution. For people, the plan was shown before it.
+    /// The output after the plan was executed. As text, it omits the plan, which was printed before.
     pub(super) fn outcome(mut self, Outcome { done, failure }: Outcome, format: Format) -> Output {
         let unknown = failure.as_ref().map_or(0, |failure| failure.unknown);
         for (position, change) in self.changes.iter_mut().enumerate() {
@@ -220,7 +220,7 @@ fn shown_value(value: &str, shows_values: bool) -> String {
         .map_or_else(|_| format!("base64 {value}"), |text| format!("{text:?}"))
 }
 
-/// Covers the old and the new content of each step. Secrets are outside it, so that a reader's preview has it too.
+/// A hash of the old and new content of all steps. It omits secrets, so a read-only token's preview has the same hash.
 fn digest(steps: &[Step<'_>]) -> String {
     let mut hash = Context::new(&SHA256);
     for step in steps {
@@ -233,7 +233,7 @@ fn digest(steps: &[Step<'_>]) -> String {
     hex(&hash.finish().as_ref()[..DIGEST_SIZE])
 }
 
-/// A short name for any text.
+/// A short hash of a text, in hexadecimal.
 pub(super) fn short_hash(text: &str) -> String {
     hex(&ring::digest::digest(&SHA256, text.as_bytes()).as_ref()[..DIGEST_SIZE])
 }
@@ -257,7 +257,7 @@ pub(super) fn exemptions(effect: &str, exempt: &[(&Object, Protection)]) -> Vec<
     by_reason.into_iter().map(note).collect()
 }
 
-/// The servers refuse a protocol or a subset that does not fit the entries that refer to it, also hidden ones.
+/// A warning if a step changes a protocol or routing while ACLs hide entries that could make the servers refuse it.
 fn hidden_links(plan: &Plan<'_>, cluster: &Cluster) -> Option<String> {
     use mesh::Kind::{IngressGateway, ProxyDefaults, ServiceDefaults, ServiceResolver, ServiceRouter, ServiceSplitter};
     [ServiceRouter, ServiceSplitter, ServiceResolver, IngressGateway]
@@ -277,7 +277,7 @@ fn hidden_links(plan: &Plan<'_>, cluster: &Cluster) -> Option<String> {
     ))
 }
 
-/// Says which owned objects the token may not read, if any.
+/// A note on the owned objects that the token may not read, if there are any.
 pub(super) fn hidden(cluster: &Cluster, scope: &Scope) -> Option<String> {
     let kinds =
         cluster.filtered_kinds.iter().filter(|kind| scope.owns_kind(**kind)).map(|kind| kind.as_str().to_owned());

@@ -1,5 +1,5 @@
-//! The result of a check belongs to what was checked. It follows that target when a check, an instance or a node is renamed,
-//! and never passes to another target.
+//! Keeps check results across changes. A result belongs to the check's target, such as a URL: it survives the renaming
+//! of a check, an instance or a node, and is never applied to another target.
 
 use super::definitions::monitored_definition;
 use super::node::ExternalNode;
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 /// What a check tests.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Target {
-    /// The URL or address of each kind of check.
+    /// The URL or address in the check's definition, with one element for each type of check.
     Definition([String; 4]),
     /// For a check that another program updates, the service, address and port of its instance, or the address of its node.
     Owner(String, String, u16),
@@ -34,23 +34,23 @@ impl Target {
     }
 }
 
-/// A new password names no other server.
+/// Removes the credentials from a URL, so that a new password does not make it a different target.
 fn without_user(url: &str) -> String {
     let Some((scheme, rest)) = url.split_once("://") else { return url.to_owned() };
     let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
     format!("{scheme}://{}", &rest[authority.rfind('@').map_or(0, |at| at + 1)..])
 }
 
-/// Two checks of one target may ask different questions, such as whether it is a primary or a replica.
+/// What a check asks of its target, such as whether it is a replica. `Err` has the name of a check without a target.
 fn question(check: &Check) -> Result<Option<Kind>, &str> {
     monitored_definition(check).map(|definition| monitored::kind(definition).ok()).ok_or(&check.name)
 }
 
-/// The checks of some nodes, by their targets.
+/// The stored checks of some nodes with their results, indexed by target.
 #[derive(Debug, Default)]
 pub(super) struct Results<'a> {
     checks: BTreeMap<Target, Vec<&'a Check>>,
-    /// By the address of their node.
+    /// The ping checks, by the address of their node.
     pings: BTreeMap<&'a str, &'a Check>,
 }
 
@@ -70,8 +70,8 @@ impl<'a> Results<'a> {
         self.pings.get(address).copied()
     }
 
-    /// The check whose result applies to this check of a node. It has the same target, and asks it the same, or else is its
-    /// own earlier version, or belongs to the same service. Of several others, it is the worst.
+    /// Finds the stored check of the same target whose result `check` inherits. In order of preference, it has the same
+    /// `question`, is an earlier version of `check`, or has the same service. The worst status breaks ties.
     pub(super) fn find(&self, node: &ExternalNode, check: &Check) -> Option<&'a Check> {
         let asked = question(check);
         let service = node.services.get(&*folded(&check.service_id)).map(|service| &service.name);

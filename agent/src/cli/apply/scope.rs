@@ -20,9 +20,9 @@ pub(super) enum ScopeError {
 /// The objects that pruning may delete.
 #[derive(Debug, Default)]
 pub(super) struct Scope {
-    /// Each for a kind and a name.
+    /// Pairs of patterns: one for an object's kind, and one for its name.
     patterns: Vec<(String, String)>,
-    /// None begins with another.
+    /// The owned key prefixes. No prefix begins with another.
     prefixes: BTreeSet<String>,
 }
 
@@ -38,7 +38,7 @@ impl Scope {
         Ok(())
     }
 
-    /// Returns the prefix as keys have it: without a leading slash, so `/` stands for all keys.
+    /// Adds a key prefix, and returns it without its leading slash. `/` therefore stands for all keys.
     pub(super) fn add_prefix<'a>(&mut self, written: &'a str) -> Result<&'a str, ScopeError> {
         if !written.ends_with('/') || written.contains(char::is_control) {
             return Err(ScopeError::Prefix(written.to_owned()));

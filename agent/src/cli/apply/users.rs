@@ -12,11 +12,11 @@ use serde_json::Value;
 pub(super) struct User {
     pub(super) label: String,
     pub(super) kind: Kind,
-    /// In a binding rule, the name may have variables.
+    /// The name of the policy or role. In a binding rule, it may contain variables.
     pub(super) name: String,
 }
 
-/// The users in all datacenters.
+/// Reads the links of all tokens and binding rules to policies and roles, in all datacenters.
 pub(super) fn read(client: &Client) -> Result<Vec<User>, ClientError> {
     let mut users = Vec::new();
     for datacenter in client.get::<Vec<String>>("/v1/catalog/datacenters", &[])? {

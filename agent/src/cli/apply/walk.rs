@@ -1,4 +1,4 @@
-//! Lists the files below a directory, within bounds.
+//! Lists the files below a directory, with limits on their number and depth.
 
 use ignore::{DirEntry, WalkBuilder};
 use lictor_base::cause::cause;
@@ -6,7 +6,7 @@ use lictor_base::input;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
-/// The file whose patterns, in git's syntax, name what is no document.
+/// The name of the file that lists, in `.gitignore` syntax, the files that are not documents.
 pub(super) const IGNORE_FILE: &str = ".lictorignore";
 /// Maximum number of files and directories below one path.
 const ENTRIES_MAX: usize = 200_000;
@@ -28,13 +28,13 @@ pub(super) enum WalkError {
 /// What the files are listed for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// Links are followed, since pruning would delete the objects of a linked document that is skipped.
+    /// Finding documents. Symbolic links are followed, since pruning would delete the objects of a skipped document.
     Documents,
-    /// No pattern applies, since one for documents, such as `*.yaml`, would make pruning delete keys.
+    /// Reading KV values. Ignore patterns do not apply, since one such as `*.yaml` would make pruning delete keys.
     Values,
 }
 
-/// All but the directories, what has a hidden name, and what is ignored. The error has the path that it concerns.
+/// Lists the files below `root` that are neither hidden nor ignored. An error comes with the path that it concerns.
 pub(super) fn files(root: &Path, purpose: Purpose) -> Result<Vec<DirEntry>, (PathBuf, WalkError)> {
     let mut walker = WalkBuilder::new(root);
     walker.standard_filters(false).filter_entry(|entry| !is_hidden(entry.file_name()));
@@ -63,7 +63,7 @@ pub(super) fn files(root: &Path, purpose: Purpose) -> Result<Vec<DirEntry>, (Pat
     Ok(files)
 }
 
-/// The walker skips a file of patterns that it cannot read, so that what it names would be applied.
+/// Fails if the directory's ignore file is unreadable. The walker would skip it, and ignored files would be applied.
 fn check_patterns(directory: &DirEntry) -> Result<(), (PathBuf, WalkError)> {
     let file = directory.path().join(IGNORE_FILE);
     if file.is_file()
@@ -74,7 +74,7 @@ fn check_patterns(directory: &DirEntry) -> Result<(), (PathBuf, WalkError)> {
     directory.error().map_or(Ok(()), |error| Err(explain(&file, error)))
 }
 
-/// `path`: what the error concerns, unless it names another.
+/// Converts an error of the walker, and pairs it with the path that it names, or else with `path`.
 fn explain(path: &Path, error: &ignore::Error) -> (PathBuf, WalkError) {
     let problem = match error {
         ignore::Error::WithPath { path, err } => return explain(path, err),
