@@ -1,4 +1,4 @@
-//! `catalog datacenters`: their names.
+//! `catalog datacenters`: lists the names of the datacenters.
 
 use crate::cli::client;
 use crate::cli::format::{self, Format};

@@ -1,4 +1,4 @@
-//! `catalog`: what is registered.
+//! `catalog`: lists the datacenters, nodes and services in the catalog.
 
 pub(crate) mod datacenters;
 pub(crate) mod nodes;
