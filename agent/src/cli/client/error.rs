@@ -9,7 +9,7 @@ use std::error::Error as _;
 const UNKNOWN_ISSUER: &str = "no trusted CA signed it; name the one that did with -ca-file or CONSUL_CACERT";
 const OTHER_NAME: &str = "it is for another name; say which with -tls-server-name or CONSUL_TLS_SERVER_NAME";
 
-/// Whether the command's own TLS options keep it from the agent.
+/// Whether the command failed to reach the agent because of its own TLS options.
 pub(crate) const fn needs_tls_option(error: &ClientError) -> bool {
     matches!(
         error,

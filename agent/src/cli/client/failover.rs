@@ -33,7 +33,7 @@ impl Failover {
         self.servers.len() > 1
     }
 
-    /// Moves on only if no connection opens, so no request arrives twice.
+    /// Sends a request. Tries the next server only if no connection opens, so no request arrives twice.
     pub(super) async fn send(&self, http: &reqwest::Client, request: Request) -> reqwest::Result<Response> {
         if !self.has_alternatives() || is_for_one_agent(request.url().path()) {
             return http.execute(request).await;
@@ -49,7 +49,7 @@ impl Failover {
         http.execute(self.addressed(request)).await
     }
 
-    /// The server at which a request has failed, if it may be another than the first.
+    /// The address of the server at which a request failed; `None` if there is no other server to fail over to.
     pub(super) fn address_of(&self, error: &reqwest::Error) -> Option<String> {
         self.has_alternatives().then_some(error.url()?.origin().ascii_serialization())
     }
@@ -70,7 +70,7 @@ impl Failover {
     }
 }
 
-/// `lictor leave` for a server that is down must not remove one that works.
+/// Whether a route acts on the addressed agent, and so must not fail over: `lictor leave` would stop another server.
 fn is_for_one_agent(path: &str) -> bool {
     path.contains("/v1/operator/raft/recover")
         || (path.contains("/v1/agent/") && !SHARED_AGENT_PATHS.iter().any(|shared| path.starts_with(shared)))

@@ -6,7 +6,7 @@ use std::io::Read;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-/// A file as a body.
+/// A request body that is read from a file in chunks.
 pub(super) struct FileBody {
     pub(super) file: Box<dyn Read + Send + Sync>,
     pub(super) left: u64,

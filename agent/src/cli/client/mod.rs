@@ -49,7 +49,7 @@ const RECONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// otherwise.
 pub(crate) const BODY_MAX: usize = 256 << 20;
 
-/// Keeps an operator's read of a service from being recorded as a dependency.
+/// A query parameter that keeps an operator's read of a service from being recorded as a dependency.
 pub(crate) const NO_CALLER: (&str, String) = ("caller", String::new());
 
 pub(crate) type Query = [(&'static str, String)];
@@ -60,7 +60,7 @@ pub(crate) enum StreamEnd {
     Interrupted,
     /// The agent ended it, or the connection was lost.
     Remote,
-    /// The reader of this program's output has gone.
+    /// Standard output was closed.
     OutputClosed,
 }
 
@@ -75,7 +75,7 @@ pub(crate) struct Client {
     http: RefCell<reqwest::Client>,
     pool_replaced: Notify,
     failover: Failover,
-    /// Replaces the network inside an agent.
+    /// The API of the agent in this process. If set, requests go there instead of over the network.
     local: Option<LocalApi>,
     runtime: tokio::runtime::Runtime,
     /// Set when ACLs have filtered a response.
@@ -85,9 +85,9 @@ pub(crate) struct Client {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HiddenRows {
     None,
-    /// The rows under a narrower denial.
+    /// The token may read the resource, but a more specific rule denies some rows.
     Some,
-    /// The token lacks a rule for the resource, or the agent cannot tell at present.
+    /// The token lacks a rule for the resource, or the agent is unable to check its permissions.
     All,
 }
 
@@ -140,7 +140,7 @@ impl Client {
         self.send_blocking(request)?.success()
     }
 
-    /// Returns when the headers of the response have arrived.
+    /// Sends a request, and returns when the headers of the response have arrived.
     async fn execute(&self, request: reqwest::RequestBuilder) -> Result<reqwest::Response, ClientError> {
         let failed =
             |error| failure(&self.failover.address_of(&error).unwrap_or_else(|| self.options.address()), &error);
@@ -231,7 +231,7 @@ impl Client {
         size: u64,
         progress: Progress,
     ) -> Result<(reqwest::header::HeaderMap, Vec<u8>), ClientError> {
-        // The body can be sent only once, so another request finds a server first.
+        // The body can be sent only once and cannot fail over, so another request finds a reachable server first.
         if self.failover.has_alternatives() {
             self.send_blocking(Request::get("/v1/status/leader"))?;
         }
@@ -280,7 +280,7 @@ impl Client {
         self.send_ok(Request::get(path).queries(query.to_vec()))?.json()
     }
 
-    /// As [`Self::get`]; `None` if the agent knows nothing at this path.
+    /// As [`Self::get`], but returns `None` for status 404.
     pub(crate) fn find<T: DeserializeOwned>(&self, path: &str, query: &Query) -> Result<Option<T>, ClientError> {
         match self.get(path, query) {
             Err(error) if error.is_not_found() => Ok(None),
@@ -288,12 +288,12 @@ impl Client {
         }
     }
 
-    /// Whether the token may read all these resources, each with a name.
+    /// Whether the token may read all these resources, each given as its kind and name.
     pub(crate) async fn may_read(&self, resources: &[(&str, &str)]) -> Result<bool, ClientError> {
         Ok(!authorize(self, "read", resources).await?.contains(&false))
     }
 
-    /// What ACLs may have hidden of a response about these resources. Responses do not tell an anonymous caller.
+    /// Which rows of these resources ACLs may have hidden. Without a token, responses are never marked as filtered.
     pub(crate) async fn hidden_rows(&self, is_filtered: bool, resources: &[(&str, &str)]) -> HiddenRows {
         if !is_filtered && !self.token.secret().is_empty() {
             return HiddenRows::None;
@@ -315,7 +315,7 @@ impl Client {
         ClientError::Decode { address: self.options.address(), cause: error.to_string() }
     }
 
-    /// The primary, if this datacenter is a secondary. Writes of entries and ACLs go there, and need its indexes.
+    /// The primary datacenter, if this one is a secondary. Config entries and ACLs are written there, with its indexes.
     pub(crate) fn primary_datacenter(&self) -> Result<Option<String>, ClientError> {
         let status: serde_json::Value = match self.get("/v1/acl/replication", &[]) {
             // ACLs are disabled, so the operators' route needs no permission. Consul lacks that route.
@@ -327,7 +327,7 @@ impl Client {
         Ok(status["SourceDatacenter"].as_str().filter(|name| !name.is_empty()).map(str::to_owned))
     }
 
-    /// As if it had been given by `-datacenter`.
+    /// Directs the requests to this datacenter, as `-datacenter` does.
     pub(crate) fn with_datacenter(mut self, name: Option<String>) -> Self {
         if let Some(name) = name {
             self.options.query.retain(|(key, _)| *key != "dc");
@@ -381,7 +381,7 @@ impl Agent for Client {
         }
     }
 
-    /// Only without TLS, whose handshakes would burden servers that have many such clients.
+    /// Sends a request on a new connection, except with TLS: the handshakes of many clients would burden the servers.
     async fn send_on_new_connection(&self, request: Request) -> Result<Response, ClientError> {
         let is_plain_tcp = self.url.as_ref().is_some_and(|url| url.scheme() == "http");
         // The connection needs a pool of its own: after a 404, the next requests must reach that same agent through it.
@@ -396,7 +396,7 @@ impl Agent for Client {
                 return Ok(response);
             }
         }
-        // Open connections outlast a failure of the name servers.
+        // Falls back to the pool, whose open connections still work while DNS is down.
         self.send(request).await
     }
 
@@ -427,7 +427,7 @@ impl Download for Client {
     }
 }
 
-/// A URL cannot hold these names: its parser would address the parent instead.
+/// Rejects the path segments `.` and `..`, which the URL parser would resolve to another path.
 fn check_path(request: &Request) -> Result<(), ClientError> {
     match request.path.split('/').find(|segment| matches!(*segment, "." | "..")) {
         Some(name) => Err(ClientError::Invalid(format!("{name:?} cannot be used as a name; write the name in full"))),

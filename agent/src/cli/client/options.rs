@@ -49,7 +49,7 @@ pub(crate) fn leader_options(command: Command) -> Command {
 pub(crate) struct Options {
     /// `http://host:port`, with an optional path prefix and no slash at the end.
     pub(super) base: String,
-    /// The servers that can take its place, beginning with itself.
+    /// The servers to fail over between, beginning with `base`.
     pub(super) servers: Vec<reqwest::Url>,
     pub(super) unix: Option<PathBuf>,
     pub(super) token: Secret,
@@ -70,7 +70,7 @@ impl Options {
         self.token().is_empty()
     }
 
-    /// `env` looks up a variable; `LICTOR_X` takes precedence over `CONSUL_X`.
+    /// Reads the options from flags and from the variables that `env` looks up. `LICTOR_X` overrides `CONSUL_X`.
     pub(crate) fn read(matches: &ArgMatches, env: &dyn Fn(&str) -> Option<String>) -> Result<Self, ClientError> {
         let given = |flag: &str| matches.try_get_one::<String>(flag).ok().flatten().cloned();
         Self::resolve(&given, matches.try_get_one::<bool>("stale").ok().flatten() == Some(&true), env)
@@ -257,7 +257,7 @@ impl Options {
     }
 }
 
-/// A server name may be written as `host:port`.
+/// Removes the port from a TLS server name written as `host:port`.
 fn without_port(name: String) -> String {
     match name.rsplit_once(':') {
         Some((host, port)) if port.parse::<u16>().is_ok() && (!host.contains(':') || host.ends_with(']')) => {
@@ -301,7 +301,7 @@ pub(super) struct NameOverride {
     pub(super) addresses: Vec<SocketAddr>,
 }
 
-/// `None` without HTTPS and `-tls-server-name`.
+/// The name and address for `-tls-server-name`; `None` unless that is set and HTTPS is used.
 pub(super) fn name_override(options: &Options) -> Result<Option<NameOverride>, ClientError> {
     let (Some(name), Some(rest)) = (&options.tls_name, options.base.strip_prefix("https://")) else { return Ok(None) };
     let (authority, prefix) = rest.split_once('/').map_or((rest, ""), |(authority, prefix)| (authority, prefix));

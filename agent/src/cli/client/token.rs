@@ -35,7 +35,7 @@ impl Token {
         self.secret.borrow().clone()
     }
 
-    /// Returns whether it has changed.
+    /// Sets the token's secret, and returns whether it has changed.
     fn replace(&self, secret: &str) -> bool {
         let has_changed = self.secret.replace(secret.to_owned()) != secret;
         if has_changed {
@@ -63,7 +63,7 @@ impl Client {
         self.options.lacks_token() && self.options.token_file.is_none()
     }
 
-    /// Blocking queries would not notice a new token by themselves.
+    /// Reloads the token file periodically, so that a new token is noticed during a long blocking query too.
     pub(super) async fn poll_token_file(&self) -> Infallible {
         while self.options.token_file.is_some() {
             sleep(INTERVAL).await;
@@ -73,11 +73,11 @@ impl Client {
     }
 
     pub(super) async fn reload_token(&self) {
-        // A pipe would block.
+        // Only a regular file is read again, since reading a pipe would block.
         let Some(path) = self.options.token_file.as_ref().filter(|path| path.is_file() || !path.exists()) else {
             return;
         };
-        // Slow attempts must not delay every heartbeat.
+        // After a failure, wait before the next attempt: a slow one would otherwise delay every heartbeat.
         if self.token.failed_at.get().is_some_and(|at| now().since(at) < INTERVAL) {
             return;
         }
@@ -85,14 +85,14 @@ impl Client {
         let previous_failure = self.token.failed_at.replace(result.is_err().then(now));
         if let (None, Err(error)) = (previous_failure, result) {
             tracing::warn!("the last token stays in use: {error}");
-            // `watch` and `lock` have no log.
+            // `watch` and `lock` have no log, so the problem goes to standard error.
             if !tracing::enabled!(tracing::Level::ERROR) {
                 console::write(LogLevel::Warn, &format!("Warning: the last token stays in use: {error}"));
             }
         }
     }
 
-    /// A token that the agent does not know is not used, since the file may be partly written.
+    /// Switches to the token in the file if the agent accepts it. An unknown token may be from a partly written file.
     async fn load_token(&self, path: &Path) -> Result<(), ClientError> {
         let secret = read_token("-token-file", path)?;
         if secret.is_empty() || secret == self.token.secret() {
@@ -105,7 +105,7 @@ impl Client {
             let problem = format!("the agent does not confirm the token in {}", path.display());
             return Err(ClientError::Option { option: "-token-file", problem });
         };
-        // A concurrent request may have been faster.
+        // A concurrent request may have loaded the same token already.
         if self.token.replace(&secret) {
             tracing::info!("the token file has a new token");
         }
