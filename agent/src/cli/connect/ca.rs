@@ -58,7 +58,7 @@ fn set(matches: &ArgMatches, environment: &Environment) -> Result<Output, Comman
     Ok(Output { stderr, ..Output::line("Configuration updated!") })
 }
 
-/// As in Consul, any key is accepted, so a misspelt one would silently leave its setting at the default.
+/// Warnings about unknown keys. The API accepts them as Consul does, so a misspelt setting would be silently ignored.
 fn warnings(document: &Map<String, Value>) -> String {
     let config = document.iter().filter(|(key, _)| same(key, "Config")).filter_map(|(_, value)| value.as_object());
     let keys = document.keys().map(|key| (key, &FIELDS[..]));

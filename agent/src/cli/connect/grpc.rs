@@ -53,7 +53,7 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
 
     let mut node = json!({"id": "grpc-client"});
     if !options.token().is_empty() {
-        // The file cannot set a header.
+        // A bootstrap file cannot set a header, so the token goes into the node's metadata.
         node["metadata"] = json!({"token": options.token()});
     }
     Ok(Output::line(format!("{:#}", json!({"xds_servers": [server], "node": node}))))
@@ -81,7 +81,7 @@ fn tls(authorities: &[PathBuf], options: &Options) -> Result<Value, Error> {
     Ok(config)
 }
 
-/// The client may run in another directory.
+/// Makes a path absolute, since the gRPC client may run in another directory.
 fn absolute(path: &Path) -> Result<String, Error> {
     let absolute = std::path::absolute(path).map_err(|source| Error::Path { path: path.to_owned(), source })?;
     Ok(absolute.display().to_string())

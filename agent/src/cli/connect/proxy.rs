@@ -16,9 +16,9 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 const KIND: &str = "connect-proxy";
-/// How long a registered proxy drains, and how long any waits for its requests, when it is stopped.
+/// At shutdown, how long a registered proxy drains, and how long any proxy waits for requests in progress.
 const DRAIN: Duration = Duration::from_secs(2);
-/// The flags that describe a proxy instead of its registration.
+/// The flags that configure a proxy without an existing registration. They are ignored with one.
 const DESCRIPTION_FLAGS: [&str; 5] = ["service", "upstream", "listen", "service-addr", "register-id"];
 const EXAMPLE: &str = "Examples:\n  lictor connect proxy -sidecar-for web\n  \
     lictor connect proxy -service web -upstream db:5432";
@@ -74,7 +74,7 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         tracing::warn!("-{flag} is ignored: the proxy's registration configures it");
     }
 
-    // As Envoy does in this mesh, it prefers no zone.
+    // The proxy prefers no zone, like Envoy in this mesh.
     let settings = Settings {
         mesh: Some(mesh),
         service,
@@ -86,7 +86,7 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     sidecar::run_with(&Sidecar::new(settings)?, &client, None)
 }
 
-/// The proxy of `-service`, and what is registered for it.
+/// The proxy that `-service` and the related flags describe, and the definition to register for it, if any.
 fn described(
     matches: &ArgMatches,
     metrics: Option<SocketAddr>,

@@ -47,7 +47,7 @@ pub(super) struct Bootstrap<'a> {
 }
 
 impl Bootstrap<'_> {
-    /// `env` looks up the variables in the addresses of sinks.
+    /// Builds the bootstrap configuration. `env` looks up the variables in the addresses of metric sinks.
     pub(super) fn render(&self, env: fn(&str) -> Option<String>) -> Result<Value, Error> {
         let settings = &self.settings;
         if !settings.envoy_bootstrap_json_tpl.is_empty() {
@@ -86,7 +86,7 @@ impl Bootstrap<'_> {
                 let tags = stats::tags(&settings.envoy_stats_tags, self.service, self.datacenter, self.deprecated_tags);
                 json!({"stats_tags": tags, "use_all_default_tags": true})
             });
-        // Extracting the tags takes most of Envoy's time for a new cluster, and such a proxy uses few of its clusters.
+        // Tag extraction dominates Envoy's cost of a new cluster, and a transparent proxy uses few of its clusters.
         if self.is_transparent {
             document["deferred_stat_options"] = json!({"enable_deferred_creation_stats": true});
         }
@@ -169,7 +169,7 @@ fn cluster(name: &str, address: &Value, connect_timeout: &str, http_version: &st
     })
 }
 
-/// Serves one part of the admin API, so that the rest need not be reachable.
+/// An Envoy listener that exposes one path of the admin API, so that the rest of that API need not be reachable.
 fn listener(name: &str, address: SocketAddr, matcher: &Value, cluster: &str, path: &str) -> Value {
     let routes = json!([
         {"match": matcher, "route": {"cluster": cluster, "prefix_rewrite": path}},

@@ -13,14 +13,14 @@ use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Both are in Envoy's JSON.
+/// The address and TLS settings of the agent's xDS server, in Envoy's JSON.
 pub(super) struct Xds {
     pub(super) address: Value,
     /// A `CommonTlsContext`.
     pub(super) tls: Option<Value>,
 }
 
-/// How long the port is tried before Envoy starts.
+/// Timeout of the test connection to the gRPC port before Envoy starts.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Xds {
@@ -46,7 +46,7 @@ impl Xds {
         Ok(Self { address, tls })
     }
 
-    /// A warning if the port is closed, for which Envoy would wait silently.
+    /// A warning if the gRPC port is unreachable, since Envoy would wait for it silently.
     pub(super) fn warning(&self) -> Option<String> {
         let socket = &self.address["socket_address"];
         let port = u16::try_from(socket["port_value"].as_u64()?).ok()?;
@@ -60,7 +60,7 @@ impl Xds {
     }
 }
 
-/// Asks the agent, unless `-grpc-addr` is given. The port with TLS is preferred if its certificate can be verified.
+/// The agent's gRPC URL: `-grpc-addr`, or else a port that the agent reports, preferring TLS if it can be verified.
 pub(in crate::cli::connect) fn grpc_url(
     matches: &ArgMatches,
     environment: &Environment,
@@ -77,7 +77,7 @@ pub(in crate::cli::connect) fn grpc_url(
             let port = |name| agent["xDS"]["Ports"][name].as_u64();
             (port("Plaintext"), port("TLS"))
         }
-        // A service's token usually lacks `agent:read`. It must not leave the machine without TLS.
+        // A service token usually lacks `agent:read`. To protect the token, plaintext is assumed only on loopback.
         Err(ClientError::Status { status: 403, .. }) if host.is_loopback() && !wants_tls => (Some(8502), None),
         Err(ClientError::Status { status: 403, .. }) => (None, Some(8503)),
         Err(error) => return Err(CommandError::context("Error looking up the agent's gRPC port")(error)),
@@ -95,7 +95,7 @@ fn tls(authorities: &[PathBuf], options: &Options) -> Result<Value, Error> {
         return Err(Error::NoAuthority);
     }
 
-    // Inline, since Envoy may run where these files are not.
+    // The files' contents are inlined, since Envoy may run on a machine without them.
     let read = |path: &PathBuf| {
         lictor_base::input::read_utf8(path).map_err(|source| Error::File { path: path.display().to_string(), source })
     };
@@ -122,7 +122,7 @@ pub(super) fn split(address: &str) -> Result<(&str, u16), Error> {
     Ok((host.trim_matches(['[', ']']), port.parse().map_err(invalid)?))
 }
 
-/// Envoy's bootstrap takes only IP addresses. IPv4 is preferred, as agents listen there by default.
+/// Resolves an address, since Envoy's bootstrap takes only IPs. Prefers IPv4, on which agents listen by default.
 pub(super) fn resolve(address: &str) -> Result<SocketAddr, Error> {
     let (host, port) = split(address)?;
     let invalid = |problem| Error::Address { address: address.to_owned(), problem };
@@ -131,19 +131,19 @@ pub(super) fn resolve(address: &str) -> Result<SocketAddr, Error> {
     found.ok_or_else(|| invalid("the host has no address".to_owned()))
 }
 
-/// The admin API shows the token, and every local user can reach a port.
+/// The default address of the admin API. With a token it is a Unix socket, since the API reveals the token.
 pub(super) fn default_admin(proxy_id: &str, token: &str) -> String {
     if token.is_empty() || !os::HAS_UNIX_SOCKETS {
         return "127.0.0.1:19000".to_owned();
     }
 
-    // A socket's path is short, and the proxies of two agents may have the same ID.
+    // The name is truncated to fit a socket path. The hash separates the proxies of two agents that have the same ID.
     let name = proxy_id.replace(|c: char| !c.is_ascii_alphanumeric(), "-");
     let [a, b, c, d, ..] = digest(&format!("{proxy_id} {token}"));
     format!("unix:///tmp/envoy-{name:.64}-{:08x}.sock", u32::from_be_bytes([a, b, c, d]))
 }
 
-/// Only Envoy's user can connect to a socket.
+/// The admin API's address in Envoy's JSON. A Unix socket is restricted to Envoy's user.
 pub(super) fn admin(address: &str) -> Result<Value, Error> {
     match address.strip_prefix("unix://") {
         Some(path) => Ok(json!({"pipe": {"path": path, "mode": 0o600}})),

@@ -32,12 +32,12 @@ pub(super) fn address(text: &str) -> Result<(String, u16), Error> {
     endpoint::split(expanded.trim()).map(|(host, port)| (host.to_owned(), port))
 }
 
-/// Whether it is an IP address of this machine.
+/// Whether `host` is an IP address of this machine.
 fn is_local(host: &str) -> bool {
     host.parse::<IpAddr>().is_ok_and(|ip| !ip.is_unspecified() && UdpSocket::bind((ip, 0)).is_ok())
 }
 
-/// Returns the gateway's ID.
+/// Registers a gateway with the agent, and returns its service ID.
 pub(super) fn register(
     matches: &ArgMatches,
     client: &Client,

@@ -156,7 +156,7 @@ pub(super) fn sidecar_of(client: &Client, service: String) -> Result<String, Com
     Ok(find(client, ServiceKind::ConnectProxy, is_sidecar)?.ok_or(Error::NoSidecar(service))?)
 }
 
-/// The ID of the agent's only such service.
+/// The ID of the agent's service of this kind that `is_wanted` accepts. Fails if there are several.
 fn find(
     client: &Client,
     kind: ServiceKind,
@@ -231,7 +231,7 @@ fn configuration(
 
 /// Replaces this process with Envoy. The configuration is passed in a file without a name, since it contains the token.
 fn exec(binary: &str, arguments: &[String], configuration: &[u8]) -> io::Result<std::convert::Infallible> {
-    /// With any of these, the user manages hot restarts.
+    /// Envoy's options that show that the user manages hot restarts.
     const HOT_RESTART: [&str; 5] = [
         "--restart-epoch",
         "--hot-restart-version",
@@ -242,7 +242,7 @@ fn exec(binary: &str, arguments: &[String], configuration: &[u8]) -> io::Result<
     let file = os::fs::InheritedFile::new("envoy-bootstrap", configuration)?;
     let mut command = std::process::Command::new(binary);
     command.arg("--config-path").arg(file.path());
-    // Otherwise two Envoys on one machine would share their memory region.
+    // Hot restart is disabled, or two Envoys on one machine would use the same shared memory region.
     if !arguments.iter().any(|argument| HOT_RESTART.iter().any(|option| argument.starts_with(option))) {
         command.arg("--disable-hot-restart");
     }

@@ -4,7 +4,7 @@ use super::bootstrap::type_url;
 use super::{Error, endpoint};
 use serde_json::{Value, json};
 
-/// One label of a name.
+/// A regular expression for one dot-separated label of a name.
 const LABEL: &str = "[^.]+";
 
 /// The parts of a cluster's name, `[hash~][subset.]service.namespace.[partition.]datacenter.routing.domain`, each with
@@ -28,14 +28,14 @@ const UPSTREAM_TAGS: [(&str, &str); 5] = [
     ("partition", r"\.([^.]+(?:\.[^.]+)?(?:\.([^.]+))?\.[^.]+\.)"),
 ];
 
-/// Matches a cluster's name. Envoy removes the first group from the metric's name, and takes the second as the tag.
+/// The regex that extracts `tag` from a cluster's name. Envoy removes group 1 from the name; group 2 is the value.
 fn cluster_pattern(tag: &str) -> String {
     let mut pattern = if tag.ends_with("target") { "((" } else { "(" }.to_owned();
     for (part, before, after) in PARTS {
         let label = match (part, tag) {
             _ if part == tag => format!("({LABEL})"),
             ("datacenter", "target") | ("trust_domain", "full_target") => format!("{LABEL})"),
-            // Without it, a partition could not be told from a subset.
+            // Without matching `internal` literally, a partition could not be distinguished from a subset.
             ("routing_type", "partition" | "datacenter") => "internal[^.]*".to_owned(),
             _ => LABEL.to_owned(),
         };
@@ -44,7 +44,7 @@ fn cluster_pattern(tag: &str) -> String {
     pattern + r"consul\.)"
 }
 
-/// `fixed` are tags of the form `name=value`.
+/// The tag specifiers for Envoy's metrics. `fixed` are additional tags of the form `name=value`.
 pub(super) fn tags(fixed: &[String], service: &str, datacenter: &str, with_deprecated: bool) -> Vec<Value> {
     let fixed: Vec<_> = fixed.iter().map(|tag| tag.split_once('=').unwrap_or((tag, "1"))).collect();
     let mut tags: Vec<_> = fixed.iter().map(|(name, value)| json!({"tag_name": name, "fixed_value": value})).collect();
@@ -78,7 +78,7 @@ pub(super) fn tags(fixed: &[String], service: &str, datacenter: &str, with_depre
     tags
 }
 
-/// A URL is `udp://HOST:PORT` or `unix://PATH`. It may be a `$VARIABLE`, or contain `${HOST_IP}`.
+/// The metric sinks for these URLs: `udp://HOST:PORT` or `unix://PATH`. A URL may be `$VARIABLE` or have `${HOST_IP}`.
 pub(super) fn sinks(statsd: &str, dogstatsd: &str, env: fn(&str) -> Option<String>) -> Result<Vec<Value>, Error> {
     let sinks = [
         (statsd, "envoy.stat_sinks.statsd", "envoy.config.metrics.v3.StatsdSink"),

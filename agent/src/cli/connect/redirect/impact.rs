@@ -26,7 +26,7 @@ struct Endpoint {
 pub(super) struct Impact<'a> {
     rules: &'a Rules,
     namespace: &'a Namespace,
-    /// `None` if they cannot be read, as for `publications`.
+    /// The namespace's TCP listeners. This and `publications` are `None` if they cannot be read.
     listeners: Option<Vec<Listener>>,
     publications: Option<Vec<Publication>>,
 }
@@ -40,7 +40,7 @@ impl<'a> Impact<'a> {
         self.publications.iter().flatten().any(|publication| publication.covers(address))
     }
 
-    /// Names the listeners that other machines no longer reach, and those that NAT keeps open.
+    /// Warnings about the listeners that other machines no longer reach, and about those that NAT keeps open.
     pub(super) fn on_ports(&self) -> Vec<String> {
         let Some(listeners) = &self.listeners else {
             return vec!["the listening ports that these rules capture cannot be read".to_owned()];
@@ -78,7 +78,7 @@ impl<'a> Impact<'a> {
         (!ports.is_empty()).then(|| Vec::from_iter(runs).join(", "))
     }
 
-    /// Names the checks that the rules would fail or falsify. Only the proxy's own agent knows where they connect.
+    /// Warnings about checks that the rules would make fail or wrongly pass. Only the proxy's agent knows the targets.
     pub(super) fn on_checks(&self, own_agent: Option<&(Client, Registration)>) -> Vec<String> {
         let is_other_namespace = self.namespace.0.is_some();
         let Some((client, proxy)) = own_agent else {
@@ -93,13 +93,13 @@ impl<'a> Impact<'a> {
             Some(Listener { user, .. }) => vec![format!(
                 "these rules redirect the agent's connections, so its TCP checks pass for dead programs; add -exclude-uid={user}"
             )],
-            // It is reached at a unix socket.
+            // The agent is reached at a Unix socket, so it counts as inside this namespace.
             None if addresses.is_empty() && !is_other_namespace => Vec::new(),
             None => self.on_outside_checks(client, proxy),
         }
     }
 
-    /// For an agent outside the namespace.
+    /// Warnings about the checks that the rules would break, if the agent runs outside the namespace.
     fn on_outside_checks(&self, client: &Client, proxy: &Registration) -> Vec<String> {
         let mut checks: BTreeMap<String, Check> = match client.get("/v1/agent/checks", &[]) {
             Ok(checks) => checks,
@@ -120,7 +120,7 @@ impl<'a> Impact<'a> {
     }
 }
 
-/// The namespace as the checks of an agent outside it meet it.
+/// What determines whether the checks of an agent outside the namespace still get through.
 struct OutsideView<'a> {
     rules: &'a Rules,
     proxy: &'a Registration,
@@ -130,7 +130,7 @@ struct OutsideView<'a> {
 }
 
 impl OutsideView<'_> {
-    /// What the rules do to a check that connects to `targets`.
+    /// Describes how the rules would break a check that connects to `targets`; `None` if they would not.
     fn problem(&self, check: &Check, targets: Option<Vec<SocketAddr>>) -> Option<String> {
         let proxy = self.proxy;
         let is_own = !check.service.is_empty() && check.service == proxy.proxy.destination_service_id;
@@ -150,7 +150,7 @@ impl OutsideView<'_> {
 
         let port = match targets {
             Some(targets) => targets.iter().find(|target| self.own_addresses.contains(&target.ip()))?.port(),
-            // The token may not write the check's service.
+            // The agent reveals the targets only to a token that may write the service, so assume its local port.
             None if is_own => proxy.proxy.local_service_port,
             None => return None,
         };
@@ -162,7 +162,7 @@ impl OutsideView<'_> {
     }
 }
 
-/// Where a check connects; `None` if the agent does not tell.
+/// The addresses that a check connects to; `None` if the agent does not report them.
 fn targets(client: &Client, id: &str) -> Option<Vec<SocketAddr>> {
     let response = client.send_ok(Request::get("/v1/agent/check/endpoint/").key(id)).ok()?;
     let Endpoint { host, port } = response.json().ok()?;

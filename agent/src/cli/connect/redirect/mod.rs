@@ -23,7 +23,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::net::{IpAddr, Ipv4Addr};
 
-/// The first three texts are Consul's.
+/// Why traffic cannot be redirected. The first three messages are Consul's.
 #[derive(Debug, thiserror::Error)]
 enum Error {
     #[error("-proxy-uid is required")]
@@ -174,7 +174,7 @@ fn decode<T: DeserializeOwned>(value: &Value) -> Result<T, Error> {
     weak::decode(value).map(|(decoded, _)| decoded).map_err(Error::Registration)
 }
 
-/// Redirects to the proxy's ports, and excludes those that it serves without TLS.
+/// Sets the rules' ports from the proxy's registration, and excludes the ports that the proxy serves without TLS.
 fn use_ports_of(registration: &Registration, rules: &mut Rules) -> Result<(), Error> {
     let proxy = &registration.proxy;
     let listeners: Listeners = decode(&proxy.config.clone().into_iter().collect())?;

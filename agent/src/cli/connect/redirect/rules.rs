@@ -5,22 +5,22 @@ use std::fmt;
 use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 
-/// Deleting a table fails unless it exists, so it is declared first.
+/// The nftables script that removes the table. It declares the table first, since deleting a missing one fails.
 pub(super) const REMOVAL: &str = "table inet lictor\ndelete table inet lictor\n";
-/// Selects new connections. If nothing has tracked connections before, the kernel takes the open ones for new too.
+/// Matches the SYN of a new connection. `ct state new` would also match open ones if tracking has only just begun.
 const OPENS: &str = "tcp flags & (syn | ack) == syn";
 
 pub(super) type Ports = RangeInclusive<u16>;
 
 pub(super) struct Rules {
-    /// Where the proxy listens.
+    /// The port on which the proxy accepts inbound connections.
     pub(super) inbound_port: u16,
-    /// Where its callers connect.
+    /// The proxy's port in the catalog, to which its callers connect.
     pub(super) registered_port: u16,
     pub(super) outbound_port: u16,
     pub(super) dns_ip: Option<Ipv4Addr>,
     pub(super) dns_port: Option<u16>,
-    /// Including the proxy's.
+    /// The IDs of the users whose connections are not redirected, including the proxy's user.
     pub(super) excluded_users: Vec<u32>,
     pub(super) excluded_inbound: Vec<Ports>,
     pub(super) excluded_outbound: Vec<Ports>,
@@ -66,14 +66,14 @@ impl Rules {
         }
     }
 
-    /// Unlike `redirect`, this keeps the address, which may be an interface's second.
+    /// The DNAT rule from the registered to the inbound port. `redirect` would lose a secondary address.
     fn translation(&self) -> Option<String> {
         let Self { inbound_port, registered_port, .. } = *self;
         (![0, inbound_port].contains(&registered_port) && !self.is_excluded(registered_port))
             .then(|| format!("fib daddr type local tcp dport {registered_port} {OPENS} dnat to :{inbound_port}"))
     }
 
-    /// Unlike NAT, a filter also sees untracked connections, and leaves forwarded ones alone.
+    /// The filter rules against bypassing the proxy. Unlike NAT, they see untracked connections and not forwarded ones.
     fn inbound(&self) -> Vec<String> {
         let mut rules = vec!["iif lo return".to_owned(), format!("tcp dport {} return", self.inbound_port)];
         rules.extend(self.excluded_inbound.iter().map(exclusion));
@@ -94,7 +94,7 @@ fn exclusion(ports: &Ports) -> String {
 impl fmt::Display for Rules {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{REMOVAL}table inet lictor {{")?;
-        // Other programs translate at -100, where the order of loading would decide.
+        // Priority -101 runs before other programs' NAT rules at -100. With a tie, the order of loading would decide.
         let chains = [
             ("outbound", "nat hook output priority -101", self.outbound()),
             ("bind_port", "nat hook prerouting priority -101", Vec::from_iter(self.translation())),
