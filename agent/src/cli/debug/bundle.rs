@@ -61,7 +61,7 @@ impl Bundle {
         &self.directory
     }
 
-    /// The path that the user gets in the end.
+    /// The path of the result: the archive, or the directory if no archive is wanted.
     pub(super) fn output_path(&self) -> &Path {
         self.archive.as_ref().unwrap_or(&self.directory)
     }

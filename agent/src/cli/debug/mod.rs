@@ -56,7 +56,6 @@ pub(crate) fn arguments(command: Command) -> Command {
     )
 }
 
-/// The options of the command line.
 #[derive(Debug, PartialEq, Eq)]
 struct Settings {
     duration: Duration,
@@ -169,12 +168,12 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     Ok(Output::default())
 }
 
-/// Prints a line of its own.
+/// Prints a top-level progress line.
 fn print_step(line: impl Display) {
     let _ = writeln!(terminal::stdout(), "==> {line}");
 }
 
-/// Prints a line that belongs to the previous one.
+/// Prints a detail of the previous progress line.
 fn print_detail(line: impl Display) {
     let _ = writeln!(terminal::stdout(), "    {line}");
 }

@@ -39,7 +39,7 @@ impl Target {
         }
     }
 
-    /// `cluster` is Consul's earlier name of the members.
+    /// The target with this name. `cluster` is Consul's former name for `members`.
     pub(super) fn named(name: &str) -> Option<Self> {
         let name = if name == "cluster" { "members" } else { name };
         Self::ALL.into_iter().find(|target| target.name() == name)
@@ -50,11 +50,11 @@ impl Target {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RecordingEnd {
     InTime,
-    /// By a signal.
+    /// A signal interrupted the recording.
     Early,
 }
 
-/// A recording.
+/// Captures an agent's state, metrics and log into a bundle.
 pub(super) struct Recorder<'a> {
     pub(super) client: &'a Client,
     pub(super) bundle: &'a Bundle,
