@@ -10,7 +10,7 @@ use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Longer than an agent waits for its servers.
+/// Timeout of the request for troubles. It is longer than the time that an agent waits for its servers.
 const TIMEOUT: Duration = Duration::from_secs(20);
 pub(super) const NO_AGENT: &str = "no-agent";
 const OTHER_PROGRAM: &str =
@@ -18,7 +18,7 @@ const OTHER_PROGRAM: &str =
 const SILENT: &str =
     ": it has disable_gossip, and has stopped, or lost its path to the server port, such as a load balancer";
 
-/// `None` if the agent accepts the connection, but does not respond.
+/// The result of requesting the agent's troubles; `None` if the agent accepts the connection but does not respond.
 pub(super) type Troubles = Option<Result<Vec<WireTrouble>, ClientError>>;
 
 pub(super) fn troubles(client: &Client) -> Troubles {
@@ -30,7 +30,7 @@ pub(super) const fn is_absent(troubles: &Troubles) -> bool {
     matches!(troubles, Some(Err(ClientError::Unreachable { .. })))
 }
 
-/// Returns whether the catalog can be read.
+/// Adds the agent's troubles, or the failure to read them, to `report`. Returns whether the catalog can be read.
 pub(super) fn examine(client: &Client, troubles: Troubles, report: &mut Report) -> bool {
     let troubles = match troubles {
         Some(Ok(troubles)) => troubles,
@@ -86,7 +86,7 @@ pub(super) fn examine(client: &Client, troubles: Troubles, report: &mut Report) 
     has_catalog
 }
 
-/// Whether it says why all instances of its service are critical.
+/// Whether a trouble explains why all instances of its service are critical.
 fn explains_outage(trouble: &WireTrouble) -> bool {
     matches!(trouble.health(), ServiceHealth::Down | ServiceHealth::Maintenance)
         && matches!(&*trouble.condition, "" | WireTrouble::MAINTENANCE | WireTrouble::SERVICE_DOWN)

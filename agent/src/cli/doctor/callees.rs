@@ -13,13 +13,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 const SYMPTOMS: [&str; 4] =
     ["checks-failing", "calls-failing", WireTrouble::CALLER_REPORTS, WireTrouble::BELOW_MINIMUM];
 
-/// The called services of each caller, by folded names.
+/// The services that each caller calls. All names are in lower case.
 type Calls = BTreeMap<String, BTreeSet<String>>;
 
-/// Puts the causes before the other findings, the most distant first. For a service that works, and whose
-/// calls do, they are notes.
+/// Reports the failing services that `service` calls, directly or not, before the other findings and the most distant
+/// first. If `service` and its own calls work, they are only notes.
 pub(super) fn examine(client: &Client, service: &str, troubles: &[WireTrouble], report: &mut Report) {
-    // Reports are optional, so an error only leaves them out. A service in another datacenter has its name only.
+    // Traffic reports are optional, so errors are ignored. Calls to other datacenters (`name@dc`) are not followed.
     let mut flows = traffic::read(client, None, None).map(|traffic| traffic.rows).unwrap_or_default();
     flows.retain(|flow| flow.failing && !flow.to.contains('@') && !is_intended_denial(flow));
 
@@ -58,7 +58,7 @@ fn is_unavailable(trouble: &WireTrouble) -> bool {
     matches!(trouble.health(), ServiceHealth::Down | ServiceHealth::Maintenance | ServiceHealth::Missing)
 }
 
-/// A caller that is only inferred is left out, since it may be another program on its node.
+/// The (caller, service) pairs in the troubles. Inferred callers are omitted: they may be other programs on the node.
 fn identified_lookups(troubles: &[WireTrouble]) -> impl Iterator<Item = (String, String)> {
     troubles.iter().flat_map(|trouble| {
         let callers = trouble.asked_by.iter().filter(|caller| !trouble.probably_asked_by.contains(caller));
@@ -66,7 +66,7 @@ fn identified_lookups(troubles: &[WireTrouble]) -> impl Iterator<Item = (String,
     })
 }
 
-/// The causes that calls from `service` lead to, the nearest first.
+/// The findings for the failing services that `service` calls, directly or not, the nearest first.
 fn causes(service: &str, calls: &Calls, troubles: &[WireTrouble]) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut visited = BTreeSet::from([service]);

@@ -26,7 +26,7 @@ impl<'a> Caller<'a> {
         Self { name, path: path_of(client, name, report) }
     }
 
-    /// Whether one of its proxies has this service among its upstreams.
+    /// Whether one of the caller's proxies has `service` among its upstreams.
     pub(super) fn has_upstream(self, client: &Client, service: &str) -> bool {
         let filter = format!("Service.Proxy.Upstreams.DestinationName == {}", serde_json::json!(service));
         Catalog::read_filtered(client, "connect", self.name, &filter).is_ok_and(|found| !found.instances.is_empty())
@@ -39,7 +39,7 @@ fn path_of(client: &Client, name: &str, report: &mut Report) -> Path {
         return Path::Unknown;
     };
 
-    // A terminating gateway takes the calls to a service, and none from it.
+    // A terminating gateway carries calls to a service, but not the calls that the service makes.
     if proxies.instances.iter().any(|proxy| proxy.service.kind != ServiceKind::TerminatingGateway.as_str()) {
         if proxies.usable(false).next().is_none() && instances.usable(false).next().is_some() {
             let remedy = format!("Its calls go through them. `lictor doctor {name}` lists their checks.");

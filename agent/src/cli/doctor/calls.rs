@@ -10,11 +10,11 @@ use lictor_catalog::mesh::Chain;
 use lictor_catalog::model::folded;
 use std::collections::BTreeSet;
 
-/// An instance is named as slow if it takes this many times as long as the fastest, and at least this many seconds more.
+/// An instance is slow if its latency is this many times that of the fastest, and `SLOW_MARGIN` seconds more.
 const SLOW_FACTOR: f64 = 5.0;
 const SLOW_MARGIN: f64 = 0.1;
 
-/// Lists the calls of the caller, or without one those that fail. Reports are optional, so their absence is only a note.
+/// Reports the calls from `caller`, or else all failing calls. Missing traffic reports are only a note.
 pub(super) fn examine_traffic(
     client: &Client,
     name: &str,
@@ -61,9 +61,9 @@ pub(super) fn examine_traffic(
     }
 }
 
-/// A slow instance is only a note, since its version or its requests may differ from those of the others.
+/// A note on a much slower instance. It is not a finding, since the instance's version or requests may differ.
 fn slow_instance(instances: &[WireCalledInstance]) -> Option<String> {
-    // The time of a failed attempt is no time of a response.
+    // Instances that mostly fail are skipped, since the latency of a failure is not a response time.
     let responding = instances.iter().filter(|instance| instance.error_share < 0.5);
     let measured = responding.filter_map(|instance| Some((instance.latency?, instance)));
     let fastest = measured.clone().map(|(latency, _)| latency).reduce(f64::min)?;
@@ -100,7 +100,7 @@ fn add_known_causes(flows: &[WireFlow], report: &mut Report) {
 
 pub(super) fn describe(flow: &WireFlow) -> String {
     let source = if flow.from.is_empty() { &flow.from_node } else { &flow.from };
-    // Without the caller's report, its other calls are unknown.
+    // The share is omitted if no sidecar of the caller has reported, since its successful calls are then unknown.
     let share = 100.0 * flow.rates.failure_share();
     let extent = if flow.sidecars == 0 { String::new() } else { format!("{share:.0} % of the ") };
     format!("{extent}calls from {source} to {}: {}", flow.to, flow.last_failure)
@@ -110,12 +110,12 @@ fn is_denied(flow: &WireFlow) -> bool {
     flow.rates.denied > flow.rates.undelivered + flow.rates.server_errors
 }
 
-/// Whether most failures are denials of which `troubles` does not warn.
+/// Whether most of a flow's failures are denials by intentions that `lictor troubles` does not warn about.
 pub(super) fn is_intended_denial(flow: &WireFlow) -> bool {
     is_denied(flow) && !flow.warning
 }
 
-/// The finding for failures that nothing else explains. Intended denials count only for a named caller.
+/// The finding for failures that nothing else explains. Intended denials are included only if `caller` is given.
 fn failing_calls(flows: &[WireFlow], caller: Option<&str>) -> Option<Finding> {
     let mut failing = flows.iter().filter(|flow| flow.failing && (caller.is_some() || !is_intended_denial(flow)));
     let lines = Vec::from_iter(failing.clone().map(describe));

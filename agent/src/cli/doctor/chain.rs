@@ -15,16 +15,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::time::Duration;
 
-/// A router leads to a splitter, and that to a resolver.
+/// Maximum depth of a discovery chain: a router, a splitter and a resolver.
 const DEPTH_MAX: usize = 3;
-/// A watch retries its errors without end.
+/// Timeout of the first result of a watch of instances, which would otherwise retry its errors forever.
 const DIRECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What a proxy finds at one target of a chain.
 enum Availability {
     /// The proxies that get traffic. There are none if all calls are direct.
     Usable(Vec<HealthEntry>),
-    /// With the reason.
+    /// The target has no usable instance, for this reason.
     Empty(String),
     Unknown(ClientError),
 }
@@ -60,7 +60,7 @@ fn remote(chain: &Chain, target: &ChainTarget) -> Option<String> {
     Some(target.datacenter.clone()).filter(|name| !name.is_empty() && *name != chain.datacenter)
 }
 
-/// `caller`: the service whose intentions are checked. `is_local`: whether the agent runs on this machine.
+/// Checks that `chain` has usable proxies and that intentions allow `caller`. `is_local`: the agent is on this machine.
 pub(super) fn examine(client: &Client, chain: &Chain, caller: Option<Caller<'_>>, is_local: bool, report: &mut Report) {
     // Every subset of a service that is down is empty too.
     let is_down = report.findings.iter().any(Finding::is_critical);
@@ -99,7 +99,7 @@ pub(super) fn examine(client: &Client, chain: &Chain, caller: Option<Caller<'_>>
     }
 }
 
-/// The resolvers that get traffic, each with the shares that lead to it. The only resolver of a chain has none.
+/// The resolvers that get traffic, each with descriptions of its shares of the requests (none for a sole resolver).
 fn resolvers(chain: &Chain) -> Vec<(&ChainResolver, Vec<String>)> {
     let mut found: BTreeMap<_, (_, Vec<_>)> = BTreeMap::new();
     let mut pending = vec![(&chain.start_node, Vec::<String>::new())];
@@ -194,7 +194,7 @@ fn has_direct_instances(client: &Client, chain: &Chain, target: &ChainTarget) ->
     matches!(first, Ok(Some(Data::Instances(found, _))) if found.iter().any(|instance| instance.is_usable(subset.only_passing)))
 }
 
-/// `noun`: what the response lists.
+/// Selects the usable instances in a health response for `target`. Messages call them `noun`.
 fn select(response: &Response, target: &ChainTarget, noun: &str) -> Result<Availability, ClientError> {
     let mut usable: Vec<HealthEntry> = response.json()?;
     let count = usable.len();

@@ -13,7 +13,7 @@ use lictor_catalog::model::ServiceKind;
 
 const ENTER_MESH: &str = "Run its instances under `lictor sidecar -connect`";
 
-/// For a service that has instances.
+/// Reports why callers cannot connect to a service that has instances.
 pub(super) fn examine(
     client: &Client,
     subject: &Subject<'_>,
@@ -58,7 +58,7 @@ pub(super) fn examine(
     }
 }
 
-/// For a service without instances. Returns whether the mesh serves its name nevertheless.
+/// Examines a service without instances. Returns whether the mesh serves its name nevertheless.
 pub(super) fn examine_mesh_only(client: &Client, subject: &Subject<'_>, chain: &Chain, report: &mut Report) -> bool {
     let Subject { name, caller, dns, .. } = *subject;
     let is_proxy = |kind: &str| kind == ServiceKind::ConnectProxy.as_str();
@@ -82,7 +82,7 @@ pub(super) fn examine_mesh_only(client: &Client, subject: &Subject<'_>, chain: &
     true
 }
 
-/// For a service without proxies. A caller in the mesh may still call it by DNS, which needs none.
+/// Examines calls to a service without proxies. A caller in the mesh may still reach it by DNS, without a proxy.
 fn examine_outside_mesh(
     client: &Client,
     subject: &Subject<'_>,
@@ -120,7 +120,7 @@ fn examine_outside_mesh(
     }
 }
 
-/// The checks of proxies that their instances do not explain. They are critical if no instance is left.
+/// The finding for proxies that fail their checks although their instances do not. Critical if the service is down.
 fn failing_proxies(subject: &Subject<'_>) -> Option<Finding> {
     let troubles = Vec::from_iter(subject.own_troubles().filter(|trouble| trouble.of_proxies));
     let lines = troubles.iter().take(LISTED_MAX).map(|WireTrouble { check, status, instances, output, .. }| {

@@ -6,11 +6,11 @@ use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_config::Resolved;
 use serde_json::Value;
 
-/// As long as the leader waits before it reports a stall, in seconds.
+/// The replication lag, in seconds, above which replication counts as stalled. The leader uses the same limit.
 const LAG_MAX: u64 = 15;
 
-/// A secondary that has never copied its primary knows no token. So its leader cannot write its conditions, and no client
-/// could read them. This endpoint needs no token.
+/// Reports stalled replication, using an endpoint that needs no token. A secondary that has never replicated knows no
+/// tokens, so its leader cannot write a condition about the stall, and no client could read one.
 pub(super) fn examine_replication(client: &Client, report: &mut Report) {
     // Without a leader, the request would only wait.
     let kinds = [ConditionKind::ReplicationStalled, ConditionKind::ReplicationBlocked, ConditionKind::NoLeader];

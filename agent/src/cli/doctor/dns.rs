@@ -10,7 +10,7 @@ use std::io::{self, Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;
 
-/// Longer than an agent waits for its servers before it responds with an error.
+/// Timeout of a DNS query. It is longer than an agent waits for its servers before it responds with an error.
 const TIMEOUT: Duration = Duration::from_secs(8);
 const DEFAULT_PORT: u16 = 8600;
 
@@ -19,14 +19,14 @@ const DEFAULT_PORT: u16 = 8600;
 pub(super) struct Listener {
     /// `None` if DNS is switched off, or if a remote agent serves it only to its own machine.
     pub(super) address: Option<SocketAddr>,
-    /// Without dots around it.
+    /// The DNS domain, without leading or trailing dots.
     pub(super) domain: String,
-    /// Empty if there is none.
+    /// The alternative DNS domain; empty if there is none.
     pub(super) alt_domain: String,
     pub(super) only_passing: bool,
-    /// Whether these are only the defaults.
+    /// Whether the settings are only the defaults, because the real ones could not be read.
     pub(super) is_guess: bool,
-    /// An address from `-dns-addr` counts as local: the user expects it to respond here.
+    /// Where the listener runs. An address from `-dns-addr` counts as local: the user expects it to be reachable.
     pub(super) location: Location,
 }
 
@@ -38,7 +38,7 @@ pub(super) struct Response {
 }
 
 impl Listener {
-    /// From the agent if the token has `agent:read`, else from the configuration, else the defaults.
+    /// Reads the DNS settings from the agent (with `agent:read`), or else from `config`, or else uses the defaults.
     pub(super) fn find(target: &Target, config: Option<&Resolved>, given: Option<SocketAddr>) -> Self {
         let is_guess = target.settings.is_none() && config.is_none() && given.is_none();
         let (listeners, domain, alt_domain, only_passing) = match (&target.settings, config) {

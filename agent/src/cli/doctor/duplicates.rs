@@ -13,13 +13,13 @@ use std::net::IpAddr;
 const REMEDY: &str = "A load balancer before the ordinary port gives each server a copy, and heartbeats reach only one. Open \
 ports.shared_http or ports.shared_https on the servers, and balance that port. Then deregister the copies.";
 
-/// Without an address, or with a local one, an instance is a program on each server's own machine.
+/// Whether an instance has a non-local address. With an empty or local one, it runs on the server's own machine.
 fn is_elsewhere(instance: &Service) -> bool {
     let is_loopback = instance.address.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
     !instance.address.is_empty() && instance.address != "localhost" && !is_loopback
 }
 
-/// `service`: only the instances of this one.
+/// Reports duplicate instances, of all services or only of `service`.
 pub(super) fn examine(client: &Client, service: Option<&str>, report: &mut Report) {
     match find(client, service) {
         Ok(finding) => report.findings.extend(finding),
@@ -39,7 +39,7 @@ fn instances_on(client: &Client, node: &str, service: Option<&str>) -> Result<Ve
     Ok(instances)
 }
 
-/// A program that restarts faster than its check fails leaves an instance that passes for ever.
+/// Finds instances at the shared port that differ only in ID, as left by a program that restarts before a check fails.
 fn find_restarted(client: &Client, service: Option<&str>) -> Result<Option<Finding>, ClientError> {
     let mut copies = BTreeMap::<_, usize>::new();
     for instance in instances_on(client, SHARED_NODE, service)?.into_iter().filter(|instance| instance.port != 0) {

@@ -29,7 +29,7 @@ use tokio::task::JoinSet;
 const MEMBERS_MAX: usize = 8;
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The configuration, with the settings that the servers have given at an earlier start.
+/// Loads the agent's configuration, including the settings that it received from the servers at an earlier start.
 pub(super) fn load(args: AgentArgs, report: &mut Report) -> Option<Resolved> {
     let loaded = agent::load(args).and_then(|(mut sources, config)| match enrol::saved_settings(&config) {
         Some(given) => sources.complete(given, &host::gather()),
@@ -49,7 +49,7 @@ pub(super) fn load(args: AgentArgs, report: &mut Report) -> Option<Resolved> {
     Some(config)
 }
 
-/// What this user may not do, the agent may.
+/// Records `subject` as unexamined after a permission error, since the agent's user may have more privileges.
 fn denied(subject: &str, error: &impl Display, report: &mut Report) {
     report.unexamined(format!(
         "{subject}: {error}. Run this with the agent's user and privileges; if you did, the agent fails too."
@@ -61,7 +61,7 @@ fn refused(error: &impl ToString) -> Finding {
     Finding::critical(kind.name(), kind.title(), error.to_string(), "Correct it. No agent starts with it.")
 }
 
-/// If an agent is running, most checks are skipped: it reports these problems itself, and holds the ports.
+/// Examines this machine. With a running agent, most checks are skipped: it holds the ports and reports problems.
 pub(super) async fn examine(config: &Resolved, is_running: bool, report: &mut Report) {
     lictor_pki::install_provider();
     report.node.clone_from(&config.node_name);
@@ -78,7 +78,7 @@ pub(super) async fn examine(config: &Resolved, is_running: bool, report: &mut Re
                 report.confirm(condition);
             }
         } else if !is_running {
-            // This explains why no agent responds.
+            // A failed enrolment explains why no agent responds, so it replaces that finding.
             report.findings.retain(|finding| finding.name != NO_AGENT);
             report.confirm(condition);
         }
@@ -116,7 +116,7 @@ fn certificates(config: &Resolved, report: &mut Report) -> Option<Tls> {
     };
     let tls = Tls::of_agent(config).map_err(failed).ok()?;
     let conditions = tls.conditions();
-    // An expired certificate also has the defect that peers refuse it.
+    // Other defects are reported only without conditions, or an expired certificate would be reported twice.
     if conditions.is_empty() {
         for defect in tls::problems(&config.tls) {
             report.add(unusable(defect));
@@ -148,7 +148,7 @@ fn data_directory(dir: &Path, report: &mut Report) {
 }
 
 fn ports(config: &Resolved, report: &mut Report) {
-    // Binding a unix socket would create a file.
+    // Unix sockets are not tested, since binding one would create a file.
     let mut config = config.clone();
     config.addresses.http.retain(|address| matches!(address, HttpAddr::Tcp(_)));
     let Err(error) = Sockets::bind(&config) else { return };

@@ -141,7 +141,7 @@ fn installed_config_of(target: &Target, report: &mut Report) -> Option<Resolved>
     }
     report.findings.append(&mut loading.findings);
     report.notes.append(&mut loading.notes);
-    // A user who sees everything by a token needs no access to the files.
+    // Unreadable files are mentioned only if the token has left something unexamined too.
     if !report.unexamined.is_empty() {
         report.unexamined.append(&mut loading.unexamined);
     }
@@ -174,7 +174,7 @@ fn http_address(config: &Resolved) -> Option<String> {
     }
 }
 
-/// A listener on all addresses is reached on loopback.
+/// The address for connecting to a listener: loopback if it listens on all addresses.
 fn connectable(mut listener: SocketAddr) -> SocketAddr {
     if listener.ip().is_unspecified() {
         listener.set_ip(if listener.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });

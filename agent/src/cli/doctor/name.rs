@@ -22,8 +22,8 @@ pub(super) enum NameError {
 }
 
 impl Lookup {
-    /// Parses a name as the agent's DNS does. Without a domain, it stands before `.service`. `is_registered` tells the
-    /// services whose own names have dots.
+    /// Parses a name as the agent's DNS does, appending `.service.DOMAIN` if it has no domain. `is_registered` says
+    /// whether a name with dots is the name of a service.
     pub(super) fn parse(given: &str, dns: &Listener, is_registered: impl Fn(&str) -> bool) -> Result<Self, NameError> {
         let plain = |service: &str| Self { service: service.to_owned(), selection: None, datacenter: None };
         let labels = given.split_once(".service.").map_or(given, |(labels, _)| labels);

@@ -13,10 +13,10 @@ use std::time::Duration;
 /// Maximum number of instances that are tried.
 const TRIED_MAX: usize = 5;
 const TIMEOUT: Duration = Duration::from_millis(500);
-/// Long enough for one retransmitted SYN, since a timeout at a proxy is a finding.
+/// Timeout for connecting to a proxy. It allows one retransmitted SYN, since a timeout is reported as a problem.
 const PROXY_TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// A loopback address is tried only `on_agents_machine`.
+/// Selects up to `TRIED_MAX` instances to connect to. Loopback addresses are included only if `on_agents_machine`.
 fn sample<'a>(
     usable: impl Iterator<Item = &'a HealthEntry>,
     on_agents_machine: bool,
@@ -29,7 +29,8 @@ fn sample<'a>(
     addresses.filter(move |(_, address)| on_agents_machine || !address.ip().is_loopback()).take(TRIED_MAX)
 }
 
-/// An agent's machine must reach the proxies. Any other, such as an operator's, may be outside their network.
+/// Reports the proxies that accept no connection. Off an agent's machine, which may mean outside the proxies' network,
+/// only a refused connection is a finding.
 pub(super) fn examine_proxies<'a>(
     usable: impl Iterator<Item = &'a HealthEntry>,
     on_agents_machine: bool,
@@ -62,7 +63,7 @@ pub(super) fn closed<'a>(usable: impl Iterator<Item = &'a HealthEntry>, on_agent
     (!lines.is_empty()).then(|| Finding::warning("port-closed", "Registered port closed", cause_lines(lines), remedy))
 }
 
-/// The programs that this machine's proxies of a service cannot reach. To a caller, a connection then only ends.
+/// The finding for local proxies of a service whose program's port is closed. Callers see only a closed connection.
 pub(super) fn closed_behind_proxy(client: &Client, name: &str) -> Option<Finding> {
     let services: BTreeMap<String, Value> = client.get("/v1/agent/services", &[]).ok()?;
     let destinations = services.iter().filter_map(|(id, service)| {
@@ -78,7 +79,7 @@ pub(super) fn closed_behind_proxy(client: &Client, name: &str) -> Option<Finding
     (!lines.is_empty()).then(|| Finding::warning("port-closed", "Program's port closed", cause_lines(lines), remedy))
 }
 
-/// A registration does not say which protocol its port has. A timeout may be a firewall against this machine only.
+/// Whether a port refuses both TCP and UDP, since a registration names no protocol. A timeout may be just a firewall.
 fn is_closed(address: SocketAddr) -> bool {
     let over_udp = || {
         let socket = super::dns::udp_socket(address, TIMEOUT)?;

@@ -16,7 +16,7 @@ const OF_OTHER_NODES: [ConditionKind; 8] = {
     [Bridge, MassFailure, MeshDenial, MonitorRefused, MonitorToken, MonitorVotes, SyncIncomplete, SyncStopped]
 };
 
-/// Adds to the service's `report`. `nodes`: those of its instances.
+/// Adds to `report` the `findings` that may explain a failure of `service`, whose instances are on `nodes`.
 pub(super) fn add(findings: Vec<Finding>, service: &str, nodes: &BTreeSet<String>, report: &mut Report) {
     let has_problem = !report.findings.is_empty();
     let quoted = format!("{service:?}").to_lowercase();
@@ -27,7 +27,7 @@ pub(super) fn add(findings: Vec<Finding>, service: &str, nodes: &BTreeSet<String
         let is_related = if !finding.service.is_empty() {
             finding.service.eq_ignore_ascii_case(service)
         } else if is_among(&[ConditionKind::NoLeader]) {
-            // DNS still answers, but its statuses no longer change, and default reads fail.
+            // Without a leader, DNS still responds, but its statuses no longer change, and default reads fail.
             true
         } else if is_among(&NAMING_SERVICES) && finding.cause != WireTrouble::DETAIL_HIDDEN {
             finding.cause.to_lowercase().contains(&quoted)
@@ -42,7 +42,7 @@ pub(super) fn add(findings: Vec<Finding>, service: &str, nodes: &BTreeSet<String
             has_others = true;
         } else if !repeats(&finding, report) {
             if finding.name == WireTrouble::NO_INSTANCES {
-                // It has the same cause, and knows that the service existed.
+                // This finding replaces `not-registered`: it has the same cause, and adds that the service existed.
                 report.findings.retain(|own| own.name != "not-registered");
             }
             report.findings.push(finding);
@@ -54,12 +54,12 @@ pub(super) fn add(findings: Vec<Finding>, service: &str, nodes: &BTreeSet<String
     }
 }
 
-/// Whether the examination of the instances has found the same, in more detail.
+/// Whether `report` already covers this finding in more detail.
 fn repeats(finding: &Finding, report: &Report) -> bool {
     let has = |name: &str| report.findings.iter().any(|own| own.name == name);
     match &*finding.name {
         WireTrouble::SERVICE_DOWN => report.findings.iter().any(Finding::is_critical),
-        // The reported calls are examined afterwards, and only those of the caller.
+        // A later step examines the reported calls, restricted to those of the caller.
         WireTrouble::CALLS_UNDELIVERED => true,
         WireTrouble::BELOW_MINIMUM | WireTrouble::CALLER_REPORTS => has(&finding.name),
         _ => false,

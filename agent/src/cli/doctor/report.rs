@@ -14,12 +14,12 @@ use std::fmt::Write as _;
 const FINDINGS_MAX: usize = 10;
 const LINES_MAX: usize = 20;
 
-/// A cause with one line for each item, whatever its text contains.
+/// Formats a finding's cause with one line per item. Control characters in the items become spaces.
 pub(super) fn cause_lines(items: impl IntoIterator<Item = String>) -> String {
     Vec::from_iter(items.into_iter().map(|item| printable(&item))).join("\n")
 }
 
-/// One cause with its remedy.
+/// A problem that `doctor` has found, with its cause and its remedy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Finding {
@@ -34,7 +34,7 @@ pub(super) struct Finding {
     pub(super) service: String,
     pub(super) cause: String,
     pub(super) remedy: String,
-    /// Whether the examined agent has found it in itself.
+    /// Whether the examined agent has reported this problem about itself.
     #[serde(skip)]
     pub(super) is_local: bool,
 }
@@ -114,7 +114,7 @@ pub(super) struct Report {
     pub(super) findings: Vec<Finding>,
     /// What could not be examined, and why.
     pub(super) unexamined: Vec<String>,
-    /// Facts that are no problem of this machine.
+    /// Remarks that do not count as problems of this machine.
     pub(super) notes: Vec<String>,
     /// This machine's node, if its configuration is known.
     #[serde(skip)]

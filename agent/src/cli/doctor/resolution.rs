@@ -87,7 +87,7 @@ fn resolves(name: &str, server: SocketAddr, Response { records, .. }: Response, 
     )
 }
 
-/// Most programs ask for addresses, and not for SRV records.
+/// The finding for a name that has SRV records but no address records, which most programs need.
 fn no_address(name: &str, instances: &[HealthEntry]) -> Finding {
     let hosts = instances.iter().filter(|entry| entry.address().parse::<IpAddr>().is_err());
     let hosts = hosts
@@ -97,7 +97,7 @@ fn no_address(name: &str, instances: &[HealthEntry]) -> Finding {
     Finding::critical("dns-no-address", "Name resolves to no address", cause, remedy)
 }
 
-/// `expected`: the number of usable instances, if it is known, and whether the token may have hidden some.
+/// Compares a DNS response with `expected`: the number of usable instances, and whether ACLs may hide more.
 fn judge(
     name: &str,
     Response { code, records }: Response,

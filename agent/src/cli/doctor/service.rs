@@ -21,29 +21,29 @@ use std::time::Duration;
 
 /// Maximum number of failing instances that are listed.
 pub(super) const LISTED_MAX: usize = 5;
-/// DNS and the catalog are read one after the other, so they count as different only if they still are after this time.
+/// The wait before DNS and the catalog are compared again, since a change between the two reads is no mismatch.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 
-/// Only checks that were written to the catalog have a definition there, and every run leaves an output.
+/// Whether no monitor has run an external check yet: it has a target in the catalog, but no output.
 fn awaits_monitor(check: &Check) -> bool {
     let has = |kind| check.definition[kind].as_str().is_some_and(|target| !target.is_empty());
     check.output.is_empty() && ["HTTP", "TCP", "GRPC", "H2PING"].into_iter().any(has)
 }
 
-/// The check that keeps an instance out of DNS responses unless it is retained, maintenance first.
+/// The failing check that excludes an instance from DNS (unless its service is below its minimum), maintenance first.
 fn obstacle(instance: &HealthEntry, only_passing: bool) -> Option<&Check> {
     let threshold = if only_passing { Status::Warning } else { Status::Critical };
     instance.checks.iter().filter(|check| check.status >= threshold).min_by_key(|check| !check.id.is_maintenance())
 }
 
-/// What may keep this command from seeing the service.
+/// The conditions that may hide the service from this command: an unavailable catalog, and ACLs.
 #[derive(Clone, Copy)]
 pub(super) struct Access {
     pub(super) has_catalog: bool,
     pub(super) may_have_acls: bool,
 }
 
-/// The service, and the place from which it is examined.
+/// The examined service, with the caller and the DNS listener through which it is reached.
 #[derive(Clone, Copy)]
 pub(super) struct Subject<'a> {
     pub(super) name: &'a str,
@@ -59,16 +59,16 @@ impl Subject<'_> {
     }
 }
 
-/// What the catalog has of the service.
+/// The instances or proxies of the service in the catalog.
 pub(super) struct Catalog {
     pub(super) instances: Vec<HealthEntry>,
-    /// Whether the token may not read some.
+    /// Whether ACLs have hidden some instances.
     pub(super) is_filtered: bool,
     has_leader: bool,
 }
 
 impl Catalog {
-    /// `endpoint`: `service` for its instances, or `connect` for its proxies.
+    /// Reads a service from a health `endpoint`: `service` for its instances, or `connect` for its proxies.
     pub(super) fn read(client: &Client, endpoint: &str, name: &str) -> Result<Self, ClientError> {
         Self::read_filtered(client, endpoint, name, "")
     }
@@ -103,7 +103,7 @@ impl Catalog {
     }
 }
 
-/// `machine`: what was found about the agent and its cluster. It is shown if it concerns the service.
+/// Examines the service `given`. The findings in `machine`, about agent and cluster, are added if they concern it.
 pub(super) fn examine(
     client: &Client,
     given: &str,
@@ -189,7 +189,7 @@ fn examine_votes(client: &Client, name: &str, report: &mut Report) {
     report.add(Finding::warning("checks-undecided", "Checks without a verdict", cause_lines(lines), remedy));
 }
 
-/// Also returns the nodes of the instances. `chain` is `None` if no server responds.
+/// Examines the service in the catalog and DNS, and returns its nodes too. `chain` is `None` if no server responds.
 fn look_up(
     client: &Client,
     lookup: &Lookup,
@@ -230,7 +230,7 @@ fn look_up(
                 return (report, BTreeSet::new());
             }
             report.add(registration(client, name, access));
-            // A DNS query would count as that of a caller who needs the service.
+            // DNS is not queried, since the agent would record the query as a caller that needs the missing service.
             if !name.contains('.') {
                 return (report, BTreeSet::new());
             }
@@ -253,7 +253,7 @@ fn look_up(
 
     resolve(lookup, dns, catalog.as_ref(), access, &mut report);
     if let Some(finding) = catalog.as_ref().and_then(|catalog| invalid_addresses(catalog, dns.only_passing)) {
-        // These are its symptoms.
+        // The invalid addresses cause these DNS findings, and replace them.
         report.findings.retain(|other| !["dns-differs", "dns-no-address"].contains(&&*other.name));
         report.add(finding);
     }
@@ -291,7 +291,7 @@ fn registration(client: &Client, name: &str, access: Access) -> Finding {
     )
 }
 
-/// The instances that DNS leaves out, by kind of reason. They are critical if none is left.
+/// The findings for instances with failing checks, grouped by reason. They are critical if all instances fail.
 fn checks(Catalog { instances, is_filtered, .. }: &Catalog, only_passing: bool) -> Vec<Finding> {
     let excluded: Vec<_> = instances.iter().filter_map(|entry| Some((entry, obstacle(entry, only_passing)?))).collect();
     let new = if excluded.len() == instances.len() && !is_filtered { Finding::critical } else { Finding::warning };
@@ -326,7 +326,7 @@ fn checks(Catalog { instances, is_filtered, .. }: &Catalog, only_passing: bool) 
     groups.into_iter().filter(|(group, ..)| !group.is_empty()).map(finding).collect()
 }
 
-/// The usable instances whose address DNS cannot serve. They are critical if no other is left.
+/// The finding for usable instances whose address DNS cannot serve. It is critical if no other instance remains.
 fn invalid_addresses(catalog: &Catalog, only_passing: bool) -> Option<Finding> {
     let (valid, invalid): (Vec<_>, Vec<_>) =
         catalog.usable(only_passing).partition(|entry| dns::can_serve(entry.address()));

@@ -42,9 +42,9 @@ pub(super) enum Location {
 }
 
 pub(super) struct Target {
-    /// The addresses of its HTTP API; none for a unix socket.
+    /// The addresses of the agent's HTTP API; empty for a Unix socket.
     pub(super) addresses: Vec<SocketAddr>,
-    /// `None` unless it responds, and the token has `agent:read`.
+    /// The agent's settings; `None` unless the agent responds and the token has `agent:read`.
     pub(super) settings: Option<Settings>,
 }
 
@@ -58,7 +58,7 @@ impl Target {
         self.settings.as_ref().is_none_or(|settings| settings.has_acls != Some(false))
     }
 
-    /// Whether the agent of this configuration listens at its address.
+    /// Whether an agent with this configuration would listen at the target's address.
     pub(super) fn has_config(&self, config: &Resolved) -> bool {
         let serves = |listener: &SocketAddr| {
             let mut at_port = self.addresses.iter().filter(|address| address.port() == listener.port());
