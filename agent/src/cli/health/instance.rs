@@ -23,7 +23,7 @@ pub(super) struct Instance {
     pub(super) status: Status,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) retained: bool,
-    /// Empty if it is not known.
+    /// When the instance got its current status; empty if that is unknown.
     pub(super) since: String,
     #[serde(skip_deserializing)]
     pub(super) failing_checks: Vec<FailingCheck>,
@@ -42,7 +42,7 @@ pub(super) struct FailingCheck {
 }
 
 impl Instance {
-    /// In the mesh, an instance is as usable as its proxy. `trouble` lists it, and is about a check of proxies.
+    /// Adds the failing proxy check in `trouble`, since an instance in the mesh is only as usable as its proxy.
     pub(super) fn add_failure_of_proxy(&mut self, trouble: &WireTrouble) {
         let status = Status::parse(&trouble.status).unwrap_or(Status::Critical);
         if status > self.status {

@@ -63,7 +63,7 @@ struct Selection {
 
 impl Selection {
     fn path(&self) -> String {
-        // A service's own endpoint is neither woken by other services nor marked as filtered for them.
+        // With the per-service endpoint, other services neither wake a blocking query nor mark it as filtered.
         let of_service = |name| format!("/v1/health/service/{}", client::escape(name));
         self.service.as_deref().map_or_else(|| ALL_INSTANCES.to_owned(), of_service)
     }
@@ -87,7 +87,7 @@ impl Selection {
         read.into_iter().flatten().filter(|check| shown.contains(&(&check.node, &check.service_id))).collect()
     }
 
-    /// The verdicts of the troubles are about whole services, so they apply only if no instance is left out.
+    /// The health of whole services according to the troubles. `None` if the flags exclude some instances.
     fn verdicts(&self, client: &Client, troubles: &Troubles) -> Option<Verdicts> {
         if self.only_passing || !self.tags.is_empty() {
             return None;

@@ -14,11 +14,11 @@ use serde::Serialize;
 use serde_json::json;
 use std::collections::BTreeMap;
 
-/// Characters of a check's output below the table. JSON has all of it.
+/// Maximum number of characters of a check's output below the table. JSON has the full output.
 const OUTPUT_MAX: usize = 200;
-/// Characters of the tags in the table.
+/// Maximum number of characters in the table's column of tags.
 const TAGS_MAX: usize = 50;
-/// Maximum number of different failures below the instances.
+/// Maximum number of distinct failures that are listed below the table.
 const REASONS_MAX: usize = 20;
 const INCOMPLETE: &str = "ACLs may hide instances: use a token with service:read and node:read for them\n";
 
@@ -27,17 +27,17 @@ pub(super) struct Report<'a> {
     pub(super) instances: Vec<Instance>,
     pub(super) verdicts: Option<Verdicts>,
     pub(super) votes: Vec<MonitoredCheck>,
-    /// The instances that fail for callers.
+    /// The instances that callers have reported as failing.
     pub(super) reported: Vec<WireTrouble>,
     /// Whether it is certain that ACLs hide no instance.
     pub(super) is_complete: bool,
 }
 
-/// What the troubles say of the services, by their names in lower case.
+/// The health of whole services according to the troubles. Service names are in lower case.
 pub(super) struct Verdicts {
     /// The health of each service that is not healthy.
     pub(super) health: BTreeMap<String, ServiceHealth>,
-    /// The selected ones that have lost their last instance.
+    /// The selected services that have lost their last instance.
     pub(super) lost: Vec<String>,
 }
 
@@ -101,7 +101,7 @@ impl Report<'_> {
     fn health_of(&self, service: &str) -> Option<ServiceHealth> {
         let is_failed_server =
             |instance: &Instance| instance.service == SERVERS_SERVICE && instance.status != Status::Passing;
-        // The trouble of a node does not list the servers' own service, and that of a hidden instance is hidden too.
+        // Having no trouble proves little here: node troubles omit the servers' service, and ACLs hide troubles too.
         let without_trouble = if service == SERVERS_SERVICE && self.instances.iter().any(is_failed_server) {
             ServiceHealth::Degraded
         } else if self.is_complete {
@@ -205,7 +205,7 @@ fn row(Instance { status, retained, id, node, address, port, tags, since, .. }: 
     [status.as_str(), id, node, address, &port.to_string(), &tag_cell(tags), since].map(cell).to_vec()
 }
 
-/// If not all fit, the shortest come first: long tags are settings for other programs.
+/// Joins tags for the table. If not all fit, the shortest come first: long tags are settings for other programs.
 fn tag_cell(tags: &[String]) -> String {
     let mut tags = tags.to_vec();
     if tags.join(",").chars().count() > TAGS_MAX {
