@@ -15,7 +15,7 @@ pub(super) fn check_arguments(command: Command) -> Command {
     client::server_options(command.arg(operands("SOURCE DESTINATION", "The two services")))
 }
 
-/// The exit code is 1 for a denial, and so 2 for errors.
+/// Runs `intention check`. The exit code is 0 if the connection is allowed, 1 if it is denied, and 2 for errors.
 pub(super) fn check(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     Ok(match is_allowed(matches, environment) {
         Ok(true) => Output::line("Allowed"),

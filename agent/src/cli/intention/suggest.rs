@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 const KIND: &str = "service-intentions";
-/// The origins of a dependency that show use. Others are derived from intentions.
+/// The origins of a dependency that prove real use. The other origins are derived from intentions.
 const EVIDENCE: [&str; 2] = ["asked-for", "proxy-registration"];
 /// Fields of a source that the servers set.
 const COMPUTED: [&str; 5] = ["Precedence", "LegacyID", "LegacyMeta", "LegacyCreateTime", "LegacyUpdateTime"];
@@ -73,7 +73,7 @@ impl Entry {
         self.sources.iter().find(|source| is_local(source) && source.get("Name").is_some_and(|other| other == name))
     }
 
-    /// The intention for a dependent. `* => *` counts as a default: any other intention names one of the two services.
+    /// The intention for the caller `name`, from this entry or that of `*`. `* => *` is ignored as a default.
     fn deciding<'a>(&'a self, name: &str, wildcard: &'a Self) -> Option<&'a Map<String, Value>> {
         self.source(name).or_else(|| self.source(WILDCARD)).or_else(|| wildcard.source(name))
     }

@@ -51,7 +51,7 @@ pub(super) fn create(matches: &ArgMatches, environment: &Environment) -> Result<
     Ok(Output::text(created))
 }
 
-/// Returns whether the intention is new.
+/// Creates an intention, or with `replace` updates an existing one. Returns whether the intention is new.
 fn store(client: &Client, intention: &Intention, body: &Value, replace: bool) -> Result<bool, CommandError> {
     let Intention { source_name: source, destination_name: destination, .. } = intention;
     let query = pair_query(source, destination);
@@ -63,7 +63,7 @@ fn store(client: &Client, intention: &Intention, body: &Value, replace: bool) ->
         let context = CommandError::context(format!("Error creating intention {:?}", intention.to_string()));
         return client.send_ok(Request::post(PATH).json(&body)).map(|_| true).map_err(context);
     };
-    // One that was written as a config entry has no id.
+    // An intention that was written as a config entry has no id.
     let replaced = match previous.id.as_str() {
         "" => client.send_ok(Request::put(EXACT_PATH).queries(query).json(&body)),
         id => client.send_ok(Request::put(&id_path(id)).json(&body)),
