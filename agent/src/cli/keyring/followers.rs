@@ -1,5 +1,5 @@
-//! The agents without gossip that have a gossip key. They take its successors from the servers, and name them in their
-//! nodes.
+//! Tracks the agents that have a gossip key but do not gossip. They get new keys from the servers, and record in their
+//! node's metadata which keys they have.
 
 use super::{PATH, Ring};
 use crate::cli::client::Client;
@@ -11,21 +11,21 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// For about as long as the servers need to notice the failure of such an agent.
+/// Maximum number of polls for a key: 40 s, about as long as the servers need to notice that such an agent has failed.
 const POLLS_MAX: usize = 160;
 const HIDDEN_NODES: &str =
     "the token may not read all agents without gossip, which may need the new key: give it node:read";
 
-/// The names of those that lack a key.
+/// The names of the agents without gossip that lack a gossip key.
 #[derive(Default)]
 pub(super) struct Lacking {
-    /// The agents that can still receive it.
+    /// The agents that can still receive the key.
     pub(super) pending: Vec<String>,
     /// The agents that have failed, or have missed an earlier rotation.
     pub(super) absent: Vec<String>,
 }
 
-/// Waits until all that can receive this key, which is in base64, have it.
+/// Waits until the running agents without gossip have `key` (in base64). Returns those that still lack it.
 pub(super) fn await_key(client: &Client, key: &str) -> Result<Lacking, CommandError> {
     let rings: Vec<Ring> = client.get(PATH, &[])?;
     let mut found = lacking(client, &rings, key)?;
