@@ -14,7 +14,7 @@ pub(crate) const BATCH_KEYS: usize = 64;
 /// a request that has its own limit.
 pub(crate) const BATCH_BYTES: usize = 256 << 10;
 
-/// What happens to a key. An index is the `ModifyIndex` that it must have, or 0 if it must not exist.
+/// The operation on a key. A variant's index is the `ModifyIndex` that the key must have, or 0 if it must not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verb {
     Set,
@@ -28,7 +28,7 @@ pub(crate) struct Operation<'a> {
     pub(crate) verb: Verb,
     pub(crate) key: &'a str,
     pub(crate) flags: u64,
-    /// In base64.
+    /// The value, in base64.
     pub(crate) value: &'a str,
 }
 
@@ -51,7 +51,7 @@ impl Operation<'_> {
     }
 }
 
-/// An operation of a transaction, with the other fields of `rest`.
+/// Builds a transaction operation from `verb`, `key` and the remaining fields in `rest`.
 fn on_key(verb: &str, key: &str, rest: KeyOperation) -> txn::Operation {
     let kv = Some(KeyOperation { verb: verb.to_owned(), key: key.to_owned(), ..rest });
     txn::Operation { kv, ..txn::Operation::default() }
@@ -86,7 +86,7 @@ pub(crate) struct BatchError {
 }
 
 pub(crate) fn write(client: &Client, batch: &[Operation<'_>]) -> Result<(), BatchError> {
-    // A large value does not fit into a transaction, whereas a path cannot hold every key.
+    // A single key may use the KV route, whose size limit is higher, unless its name cannot be part of a URL path.
     if let [operation] = batch
         && (operation.verb == Verb::Set || operation.size() > BATCH_BYTES)
         && !operation.key.contains(char::is_control)
@@ -112,7 +112,7 @@ fn of_key(operation: &Operation<'_>, cause: ClientError) -> BatchError {
     BatchError { subject: format!("key {}", printable(operation.key)), cause }
 }
 
-/// The error of a transaction with the cause of its first failed operation, and the position of that.
+/// Rewrites a transaction's error to the cause of its first failed operation, and returns that operation's index too.
 pub(crate) fn explained(mut error: ClientError) -> (ClientError, Option<usize>) {
     let mut position = None;
     if let ClientError::Status { body, .. } = &mut error

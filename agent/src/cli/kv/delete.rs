@@ -64,7 +64,7 @@ fn delete_tree(prefix: &str) -> Request {
     Request::delete("/v1/kv/").key(prefix).query("recurse", "")
 }
 
-/// The requests for a name without a final slash. They spare a neighbour that is created after the check, too.
+/// The requests that delete the key `name` and the folder `name/`, but never other keys that begin with `name`.
 fn delete_folder(client: &Client, name: &str) -> Result<Vec<Request>, ClientError> {
     let folder = format!("{name}/");
     let query = [("keys", String::new()), ("separator", "/".to_owned())];
@@ -73,7 +73,7 @@ fn delete_folder(client: &Client, name: &str) -> Result<Vec<Request>, ClientErro
         return Err(ClientError::Invalid(super::ambiguity(name, neighbour)));
     }
 
-    // The folder is last, since it may hold the lock of a sequencer.
+    // The folder is deleted last, since it may contain the lock that `-sequencer` requires.
     let mut requests = Vec::new();
     requests.extend(found.iter().any(|key| key == name).then(|| Request::delete("/v1/kv/").key(name)));
     requests.push(delete_tree(&folder));

@@ -41,7 +41,7 @@ pub(crate) fn arguments(command: Command) -> Command {
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let words = super::positional_args(matches, 1)?;
     let prefix = words.first().map_or("", String::as_str);
-    // Also if it is empty, as from an unset variable: the cluster's own keys must not pass for saved ones.
+    // An empty `-snapshot`, as from an unset variable, counts as given, so that live keys are not exported instead.
     match matches.get_one::<String>("snapshot") {
         Some(file) => from_snapshot(Path::new(file), prefix, is_on(matches, "by-prefix")),
         None if is_on(matches, "by-prefix") => Err(CommandError::usage("-by-prefix needs -snapshot")),
@@ -49,7 +49,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     }
 }
 
-/// The value of a lock is the state of its holder at that time, and must not return.
+/// Exports keys from a snapshot file. Locks are left out: their values are the outdated state of their holders.
 fn from_snapshot(path: &Path, prefix: &str, by_prefix: bool) -> Result<Output, CommandError> {
     let backup = snapshot::open(path)?;
     let prefix = prefix.strip_prefix('/').unwrap_or(prefix);
@@ -101,7 +101,7 @@ fn from_agent(client: &Client, prefix: &str, allows_partial: bool) -> Result<Out
         let reason = format!("the token may not read all keys under {prefix:?}; add -partial to export the others");
         match client.block_on(client.hidden_rows(client.saw_filtered.load(Relaxed), &[("key", prefix)])) {
             HiddenRows::None => {}
-            // No further rule overrides a denial.
+            // No missing rule is suggested, since adding a rule would not override an explicit denial.
             HiddenRows::Some => return Err(CommandError::Refused(reason)),
             HiddenRows::All => {
                 let missing_rule = Rule { prefix: true, ..Rule::exact(Resource::Key, prefix, Level::Read) }.to_string();

@@ -75,7 +75,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     }
 }
 
-/// A value consists of bytes, which are shown unchanged.
+/// The bytes of a key's value: unchanged, or encoded in base64.
 fn value(pair: &Pair, base64: bool) -> Vec<u8> {
     let encoded = pair.value.clone().unwrap_or_default();
     if base64 {
@@ -100,7 +100,7 @@ fn plain(pairs: &[Pair], base64: bool, keys: bool) -> Vec<u8> {
     out
 }
 
-/// Pads the labels to the longest one plus six spaces.
+/// Formats all fields of each key. Labels are padded to the longest one plus six spaces.
 fn detailed(pairs: &[Pair], base64: bool) -> Vec<u8> {
     let mut out = Vec::new();
     for (position, pair) in pairs.iter().enumerate() {

@@ -83,7 +83,7 @@ fn write_unlocked(client: &Client, batch: &[Operation<'_>]) -> Result<BTreeSet<S
     }
 }
 
-/// `verb` gets the `ModifyIndex` of a key.
+/// Writes the batch's unlocked keys, and returns the locked ones. `verb` maps a `ModifyIndex` to the operation.
 fn write_after_read(
     client: &Client,
     batch: &[Operation<'_>],
@@ -130,7 +130,7 @@ fn entries(data: &[u8], prefix: &str) -> Result<Vec<Entry>, CommandError> {
     rows.iter().enumerate().map(entry).collect()
 }
 
-/// Fields of a key in either format. Those that are not written belong to the store they came from.
+/// The known fields of a key in an export or an API response. Only `key`, `flags` and `value` are imported.
 const FIELDS: [&str; 9] =
     ["key", "flags", "value", "session", "lockindex", "createindex", "modifyindex", "namespace", "partition"];
 
@@ -160,7 +160,7 @@ fn entry(row: &Value) -> Result<Entry, EntryError> {
     if entry.key.is_empty() { Err(EntryError::NoKey) } else { Ok(entry) }
 }
 
-/// Data from files and pipes: see [`crate::malformed`].
+/// Decodes arbitrary bytes as input from a file or pipe, for the tests of [`crate::malformed`].
 #[cfg(feature = "malformed")]
 pub(crate) fn data(bytes: &[u8]) -> lictor_base::malformed::Verdict {
     use lictor_base::malformed::assert_round_trip;

@@ -39,8 +39,8 @@ fn positional() -> clap::Arg {
     clap::Arg::new("words").value_name("KEY").help("Key or key prefix").action(clap::ArgAction::Append)
 }
 
-/// Refuses the write unless this lock is held. An empty value is sent, too, and refused: it probably comes from an
-/// unset variable.
+/// The flag `-sequencer`, which makes a write fail unless that lock is held. An empty value, probably from an unset
+/// variable, is sent too, so that the write fails.
 fn sequencer() -> clap::Arg {
     super::args::text(
         "sequencer",
@@ -53,7 +53,7 @@ fn fence(matches: &clap::ArgMatches) -> Option<(&'static str, String)> {
     matches.get_one::<String>("sequencer").map(|sequencer| ("sequencer", sequencer.clone()))
 }
 
-/// Why a name without a final slash is refused.
+/// The message for a folder name without a trailing slash that is also a prefix of the key `neighbour`.
 fn ambiguity(name: &str, neighbour: &str) -> String {
     format!(
         "it also matches {neighbour:?}; write {:?} for only that folder, or add -by-prefix for both",

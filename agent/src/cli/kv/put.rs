@@ -8,7 +8,7 @@ use clap::{Arg, ArgMatches, Command, value_parser};
 use lictor_client::Request;
 use lictor_config::flags::switch;
 
-/// Above the largest value that an agent can be configured to take, also in base64.
+/// Maximum size of the input in MiB. It exceeds the largest value that an agent can accept, even in base64.
 const VALUE_MIB_MAX: u64 = 96;
 
 pub(crate) fn arguments(command: Command) -> Command {
@@ -70,7 +70,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     outcome(key, done, on("acquire"), on("release"), cas)
 }
 
-/// `cas` is the index that the key was expected to have.
+/// The message for a write that was `done` or refused. `cas` is the index that the key was expected to have.
 fn outcome(key: &str, done: bool, acquire: bool, release: bool, cas: Option<u64>) -> Result<Output, CommandError> {
     match (done, acquire, release, cas) {
         (true, true, ..) => Ok(Output::line(format_args!("Success! Lock acquired on: {key}"))),
