@@ -16,7 +16,7 @@ const PATH: &str = "/v1/operator/bridge";
 const UNKNOWN_TOKEN: &str = "If the token is newer than the restored snapshot, pass it as -from-token, and an older \
                              management token as -token";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// About ten minutes, and the failures in a row that an election can cause.
+/// Limits of polling the bridge: the polls in about ten minutes, and the consecutive failures of a leader election.
 const POLLS_MAX: u32 = 2400;
 const FAILURES_MAX: u32 = 40;
 
@@ -82,7 +82,7 @@ fn finish_arguments(command: Command) -> Command {
     client::options(command.arg(switch("force", "Finish despite the problems and the warning that status shows")))
 }
 
-/// Whether the leader has compared both sides, or knows why not.
+/// Whether the bridge's status is conclusive: it is not running, has compared both clusters, or reports problems.
 fn is_known(status: &Status) -> bool {
     status.phase != "running" || status.lag_ms.is_some() || !status.problems.is_empty()
 }

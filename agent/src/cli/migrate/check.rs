@@ -22,7 +22,7 @@ use std::fmt;
 use std::io::Write as _;
 use std::path::PathBuf;
 
-/// Consul often gets its data directory as a flag. An agent that really lacks one says so when it starts.
+/// A fallback data directory, since Consul often gets its own by a flag. An agent that lacks one reports that at start.
 const ANY_DATA_DIR: &str = r#"default_data_dir = ".""#;
 
 pub(super) fn arguments(command: Command) -> Command {
@@ -41,7 +41,7 @@ pub(super) fn arguments(command: Command) -> Command {
 #[derive(Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Findings {
-    /// The release and the datacenter.
+    /// The release and the datacenter of the Consul cluster.
     source: String,
     moves: Vec<Rows>,
     #[serde(flatten)]
@@ -85,7 +85,7 @@ impl Findings {
     fn cluster(&mut self, consul: &Client, target: Target<'_>) -> Result<(), CommandError> {
         let datacenters: Vec<String> =
             consul.get("/v1/catalog/datacenters", &[]).map_err(super::reading("the datacenters"))?;
-        // The nearest one is the agent's own.
+        // The list is sorted by distance, so the first datacenter is the agent's own.
         let (own, others) = datacenters.split_first().map_or(("", &[][..]), |(own, others)| (own, others));
         let agent = consul.get::<Value>("/v1/agent/self", &[]).unwrap_or_default();
         let release = agent["Config"]["Version"].as_str().unwrap_or("of an unknown release");
@@ -117,7 +117,7 @@ impl Findings {
         Ok(())
     }
 
-    /// Returns the configured datacenter.
+    /// Validates the agent's configuration, records its warnings and errors, and returns its datacenter.
     fn configuration(&mut self, args: &AgentArgs) -> Option<String> {
         match validate::warnings(args, &host::gather()) {
             Ok(warnings) => self.warnings.extend(warnings),

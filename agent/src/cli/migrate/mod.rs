@@ -23,7 +23,7 @@ fn from_flag() -> Arg {
     Arg::new("from").long("from").value_name("ADDRESS").help("The HTTP address of a Consul agent; https:// for TLS")
 }
 
-/// For `map_err` of a request to Consul. The client's own advice would name `-http-addr`.
+/// For `map_err` of a request to Consul: gives advice about `-from`, where the usual error names `-http-addr`.
 fn reading(what: &str) -> impl FnOnce(ClientError) -> CommandError {
     move |error| {
         let problem = match error {

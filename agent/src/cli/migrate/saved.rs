@@ -19,7 +19,7 @@ pub(super) fn read(path: &str) -> Result<Store, CommandError> {
     Ok(snapshot::unpack(file, Target::default()).map_err(|error| failed(error.to_string()))?.store)
 }
 
-/// The compared fields of a table's rows, except on the `present` nodes.
+/// The rows of a catalog table in the snapshot, with the compared fields. Rows on the `present` nodes are skipped.
 pub(super) fn rows(store: &Store, table: &str, present: &BTreeSet<String>) -> Vec<Value> {
     let mut rows = Vec::new();
     for node in store.nodes().filter(|node| !present.contains(&*node.name)) {

@@ -28,7 +28,7 @@ pub(super) fn arguments(command: Command) -> Command {
     client::options(command.after_help(help).args([super::from_flag(), snapshot, format::flag()]))
 }
 
-/// What is compared of one kind of row.
+/// How the rows of one kind are read and compared.
 struct Table {
     name: &'static str,
     source: Source,
@@ -138,7 +138,7 @@ struct Comparison {
     equal: usize,
     only_in_lictor: usize,
     missing: Vec<String>,
-    /// The names of the fields that differ, by row. Values may be secrets.
+    /// The names of the fields that differ, by row. Values are omitted, since they may be secrets.
     different: BTreeMap<String, Vec<&'static str>>,
     /// Client agents of lictor whose former rows are unknown.
     not_compared: Vec<String>,
@@ -153,7 +153,7 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
 
     let servers = servers(&consul).map_err(super::reading("the servers"))?;
     let saved = flag_value(matches, "snapshot").map(|path| saved::read(&path)).transpose()?;
-    // A mirror in Consul is a copy of lictor's rows, so it proves nothing about them.
+    // Nodes that the bridge has mirrored into Consul are skipped: they are copies of lictor's rows.
     let present = nodes(&consul, "/v1/catalog/nodes", |node| node["Meta"][MIRROR].is_null());
     let present = present.map_err(super::reading("the nodes"))?;
     let agents = client_agents(&lictor).map_err(CommandError::context("Error reading the agents of lictor"))?;
@@ -185,7 +185,7 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     Ok(Output { code, ..output })
 }
 
-/// The nodes of the selected rows.
+/// The node names in the rows at `path` that `select` accepts.
 fn nodes(client: &Client, path: &str, select: fn(&Value) -> bool) -> Result<BTreeSet<String>, ClientError> {
     Ok(list(client, path, &[])?
         .into_iter()
@@ -202,7 +202,7 @@ fn client_agents(client: &Client) -> Result<BTreeSet<String>, ClientError> {
     Ok(&nodes(client, "/v1/health/state/any", |check| check["CheckID"] == SERF_HEALTH)? - &servers(client)?)
 }
 
-/// A cluster would pass a comparison with itself, which happens while `CONSUL_HTTP_ADDR` still names Consul.
+/// Fails unless `lictor` is a lictor cluster other than `consul`. `CONSUL_HTTP_ADDR` may still name Consul.
 fn check_sides(consul: &Client, lictor: &Client) -> Result<(), CommandError> {
     const LEADER: &str = "/v1/status/leader";
     let old: String = consul.get(LEADER, &[]).map_err(super::reading("the leader"))?;
@@ -280,7 +280,7 @@ impl Table {
     }
 }
 
-/// A config entry with one field for all that its author has written.
+/// Reduces a config entry to its kind, its name, and a field `Settings` with all that the servers do not generate.
 fn settings(mut entry: Value) -> Value {
     let derived = (entry["Kind"] == "proxy-defaults").then_some("Protocol");
     for field in ["CreateIndex", "ModifyIndex", "Hash", "Status"].into_iter().chain(derived) {
@@ -289,7 +289,7 @@ fn settings(mut entry: Value) -> Value {
     json!({"Kind": entry["Kind"], "Name": entry["Name"], "Settings": entry})
 }
 
-/// Whether a field of a row has moved as it should.
+/// Whether the migration has preserved a field of a row, allowing for the expected differences.
 fn is_preserved(field: &str, old_row: &Value, new_row: &Value) -> bool {
     let old = &old_row[field];
     let new = &new_row[field];
@@ -299,7 +299,7 @@ fn is_preserved(field: &str, old_row: &Value, new_row: &Value) -> bool {
         "Status" => new == "passing" || old != "passing",
         // Consul releases the locks of the agents that have moved.
         "Session" if is_empty(old) => true,
-        // Older releases leave it out of lists.
+        // Older releases of Consul omit the secret from lists.
         "SecretID" if old.is_null() => true,
         "Rules" if is_built_in() => true,
         "RootCert" => old.as_str().map(str::trim) == new.as_str().map(str::trim),
@@ -314,7 +314,7 @@ fn without_agent_keys(meta: &Value) -> impl Iterator<Item = (&String, &Value)> {
     meta.as_object().into_iter().flatten().filter(|(key, _)| !key.starts_with("consul-") && *key != MIRROR)
 }
 
-/// Releases differ in which empty fields they leave out.
+/// Compares JSON values. Missing and empty fields are equal, since releases differ in which ones they omit.
 fn is_same(old: &Value, new: &Value) -> bool {
     match (old, new) {
         (Value::Object(a), Value::Object(b)) => a.keys().chain(b.keys()).all(|key| is_same(&old[key], &new[key])),
@@ -357,7 +357,7 @@ fn list(client: &Client, path: &str, query: &client::Query) -> Result<Vec<Value>
     Ok(get::<Option<Vec<Value>>>(client, path, query)?.flatten().unwrap_or_default())
 }
 
-/// `None` if there are no such rows, or the feature is disabled.
+/// Reads JSON from `path`; `None` if there are no such rows, or the feature is disabled.
 fn get<T: serde::de::DeserializeOwned>(
     client: &Client,
     path: &str,
