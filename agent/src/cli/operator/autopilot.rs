@@ -43,7 +43,7 @@ pub(crate) fn get_config(matches: &ArgMatches, environment: &Environment) -> Res
     })
 }
 
-/// Durations are shown without quotes, texts that may be empty with them.
+/// Formats the settings as `Name = value` lines. Only the tags, which may be empty, are quoted.
 fn show_settings(settings: &Map<String, Value>) -> String {
     let shown = |name: &str| match settings.get(name) {
         Some(Value::String(text)) if !name.ends_with("Tag") => text.clone(),

@@ -41,7 +41,7 @@ struct Usage {
     billable_service_instances: u64,
 }
 
-/// What to show.
+/// The sections of the usage report that are printed.
 #[derive(Clone, Copy)]
 struct Sections {
     billable: bool,
@@ -107,7 +107,7 @@ fn show(usage: &BTreeMap<String, Usage>, sections: Sections) -> String {
     text
 }
 
-/// With `by_datacenter`, each row shows its datacenter, and the total of all follows.
+/// Formats rows and their total. With `by_datacenter`, each row also shows its datacenter.
 fn table(heads: [&str; 3], rows: impl Iterator<Item = [String; 3]>, total: [String; 3], by_datacenter: bool) -> String {
     let mut lines = vec![heads.map(str::to_owned)];
     lines.extend(rows);
