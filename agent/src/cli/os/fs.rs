@@ -11,7 +11,6 @@ use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 
-/// The file that discards what is written to it.
 pub(crate) const NULL_DEVICE: &str = "/dev/null";
 
 /// Where the installed agent has its configuration.
@@ -25,7 +24,7 @@ pub(crate) fn new_config_dir() -> Result<PathBuf, CommandError> {
     Ok(if installed.is_dir() { installed } else { "/etc/lictor".into() })
 }
 
-/// Where it has its data.
+/// The default data directory of an installed agent.
 pub(crate) fn data_dir() -> PathBuf {
     PACKAGE_DATA_DIR.into()
 }
@@ -35,7 +34,7 @@ pub(crate) fn check_writable(directory: &Path) -> io::Result<()> {
     Ok(access(directory, AccessFlags::W_OK | AccessFlags::X_OK)?)
 }
 
-/// Whether it is a directory of this user, and not a link to one.
+/// Whether `path` is a directory that this user owns, and not a link to one.
 pub(crate) fn is_own_directory(path: &Path) -> bool {
     fs::symlink_metadata(path).is_ok_and(|found| found.is_dir() && found.uid() == geteuid().as_raw())
 }
@@ -58,7 +57,7 @@ pub(crate) fn inherit_permissions(path: &Path, model: &Metadata, mode: u32) -> i
 pub(crate) struct InheritedFile(File);
 
 impl InheritedFile {
-    /// The file is in memory where the system supports that. `label` shows in lists of open files.
+    /// Creates the file, in memory where the system supports that. `label` appears in lists of open files.
     pub(crate) fn new(label: &str, contents: &[u8]) -> io::Result<Self> {
         let file = match memory_file(label) {
             Err(error) if error.kind() == io::ErrorKind::Unsupported => unlinked_file(label),

@@ -7,7 +7,7 @@ use nix::net::if_::InterfaceFlags;
 use nix::sys::socket::SockaddrStorage;
 use std::net::IpAddr;
 
-/// One element for each address. None is marked as the default yet.
+/// Lists the interfaces, with one element for each address. None is marked as the default yet.
 pub(super) fn interfaces() -> Vec<Interface> {
     getifaddrs().into_iter().flatten().filter_map(interface).collect()
 }

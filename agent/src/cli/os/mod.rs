@@ -34,7 +34,7 @@ pub(super) fn server_path(path: &Path) -> String {
     path.display().to_string().replace(std::path::MAIN_SEPARATOR, "/")
 }
 
-/// Whether this path names that program.
+/// Whether `path` names the executable `name`.
 pub(super) fn is_program_named(path: &Path, name: &str) -> bool {
     let found = if cfg!(windows) { path.file_stem() } else { path.file_name() };
     found == Some(name.as_ref())

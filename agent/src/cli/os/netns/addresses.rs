@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 
-/// In `fib_trie`, the line after an address gives its kind. Each line of `if_inet6` begins with one in hexadecimal.
+/// Parses the local addresses in `fib_trie` (kind on the next line) and `if_inet6` (hexadecimal, first on a line).
 pub(super) fn addresses(tables: &str) -> impl Iterator<Item = IpAddr> {
     let mut last = None;
     tables.lines().map(str::trim).filter_map(move |line| {

@@ -8,7 +8,7 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    /// From a row of `/proc/net/tcp`.
+    /// Parses a row of `/proc/net/tcp`.
     pub(super) fn parse(row: &str) -> Option<Self> {
         const LISTEN: &str = "0A";
         let [_, local, _, LISTEN, _, _, _, user, ..] = Vec::from_iter(row.split_whitespace())[..] else { return None };

@@ -22,7 +22,7 @@ pub(crate) enum NftError {
     Refused(String),
 }
 
-/// The namespace with this path, or that of this process.
+/// A network namespace, given by its path; `None` is the namespace of this process.
 pub(crate) struct Namespace(pub(crate) Option<String>);
 
 impl Namespace {
@@ -48,7 +48,7 @@ impl Namespace {
         written.map_err(failed)
     }
 
-    /// The status is ignored, because a kernel without IPv6 lacks some files.
+    /// Runs a program and returns its output, even after a partial failure: a kernel without IPv6 lacks some files.
     fn output(&self, program: &str, arguments: &[&str]) -> Option<String> {
         let output = self.command(program).args(arguments).output().ok()?;
         (output.status.success() || !output.stdout.is_empty()).then(|| String::from_utf8_lossy(&output.stdout).into())
@@ -59,13 +59,13 @@ impl Namespace {
         Some(self.output("cat", &["/proc/net/tcp", "/proc/net/tcp6"])?.lines().filter_map(Listener::parse).collect())
     }
 
-    /// Without loopback.
+    /// The namespace's IP addresses, except loopback.
     pub(crate) fn addresses(&self) -> Vec<IpAddr> {
         let tables = self.output("cat", &["/proc/net/fib_trie", "/proc/net/if_inet6"]).unwrap_or_default();
         addresses(&tables).filter(|address| !address.is_loopback()).collect()
     }
 
-    /// What other programs' rules translate, as for a container. `None` if that is unknown.
+    /// The ports that other programs' NAT rules publish, as for a container. `None` if the rules cannot be read.
     pub(crate) fn publications(&self) -> Option<Vec<Publication>> {
         let ruleset = self.output("nft", &["list", "ruleset"])?;
         // nftables does not list the rules of legacy iptables, whose program has either name.

@@ -10,16 +10,16 @@ pub(crate) fn port_range(text: &str) -> Option<RangeInclusive<u16>> {
     (!range.is_empty()).then_some(range)
 }
 
-/// The TCP ports whose destination a rule translates.
+/// The TCP ports that one destination NAT rule publishes, such as those of a container.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Publication {
-    /// `None` unless the rule is for one address.
+    /// The destination address that the rule matches; `None` unless it is a single address.
     address: Option<IpAddr>,
     pub(crate) ports: Vec<RangeInclusive<u16>>,
 }
 
 impl Publication {
-    /// From a rule of nftables or iptables.
+    /// Parses a rule of nftables or iptables.
     pub(super) fn parse(rule: &str) -> Option<Self> {
         let rule = rule.to_ascii_lowercase();
         if !rule.contains("dnat") || !rule.contains("tcp") {

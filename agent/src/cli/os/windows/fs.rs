@@ -10,7 +10,6 @@ use windows_permissions::constants::{SeObjectType, SecurityInformation};
 use windows_permissions::utilities::current_process_sid;
 use windows_permissions::wrappers::GetNamedSecurityInfo;
 
-/// The file that discards what is written to it.
 pub(crate) const NULL_DEVICE: &str = "NUL";
 
 fn program_data() -> PathBuf {
@@ -22,7 +21,7 @@ pub(crate) fn installed_config_dir() -> PathBuf {
     program_data().join("config")
 }
 
-/// Where the configuration of a new agent goes. Any user can create that directory, and could then configure a service.
+/// The directory for a new agent's configuration. Fails if an untrusted user owns it, who could configure the service.
 pub(crate) fn new_config_dir() -> Result<PathBuf, CommandError> {
     for path in [program_data(), installed_config_dir(), data_dir()].iter().filter(|path| path.exists()) {
         let problem = match has_trusted_owner(path) {
@@ -43,7 +42,7 @@ fn has_trusted_owner(path: &Path) -> io::Result<bool> {
     Ok(descriptor.owner().is_some_and(|owner| [SYSTEM, ADMINISTRATORS, &user].contains(&owner.to_string().as_str())))
 }
 
-/// Where it has its data.
+/// The default data directory of an installed agent.
 pub(crate) fn data_dir() -> PathBuf {
     program_data().join("data")
 }
@@ -55,17 +54,17 @@ pub(crate) fn check_writable(directory: &Path) -> io::Result<()> {
     fs::remove_file(path)
 }
 
-/// Owners are not compared here.
+/// Always false on Windows, where ownership is not checked.
 pub(crate) const fn is_own_directory(_path: &Path) -> bool {
     false
 }
 
-/// The new file stays private, which includes a service that runs as the system.
+/// Does nothing on Windows: a new file stays private, and a service that runs as the system can still read it.
 pub(crate) const fn inherit_permissions(_path: &Path, _model: &Metadata, _mode: u32) -> io::Result<()> {
     Ok(())
 }
 
-/// Only Envoy would need a file without a name.
+/// A file without a name. It cannot be created on Windows, where only Envoy would need one.
 pub(crate) enum InheritedFile {}
 
 impl InheritedFile {

@@ -4,7 +4,7 @@ use if_addrs::IfAddr;
 use ipnet::IpNet;
 use lictor_config::{Flag, Interface};
 
-/// One element for each address. None is marked as the default yet.
+/// Lists the interfaces, with one element for each address. None is marked as the default yet.
 pub(super) fn interfaces() -> Vec<Interface> {
     if_addrs::get_if_addrs().into_iter().flatten().map(interface).collect()
 }

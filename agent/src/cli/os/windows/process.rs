@@ -11,7 +11,7 @@ pub(crate) fn shell_command(line: &str) -> Command {
     command
 }
 
-/// A process cannot replace itself.
+/// Always fails, since a Windows process cannot replace itself.
 pub(crate) fn exec(_command: &mut std::process::Command) -> io::Error {
     io::ErrorKind::Unsupported.into()
 }
