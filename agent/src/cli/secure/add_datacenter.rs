@@ -95,7 +95,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         files::write(&dir, CONFIG, PRIVATE, &files::json(&config))?;
         report += &server_steps(address, &dir, installed);
     }
-    // Last, so that the next attempt replaces the files of one that was interrupted.
+    // The folder is saved last, so that the next attempt replaces the files of an interrupted one.
     folder.save()?;
     report += &folder.lifetime_note(folder.server_days());
     report += "==> Between the servers of all datacenters, open ports 8300 (TCP) and 8302 (TCP and UDP)\n";
@@ -104,7 +104,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     Ok(Output::text(report))
 }
 
-/// In lower case, as agents read it. It becomes part of file names.
+/// The validated `-datacenter`, in lower case as agents read it. The name becomes part of file names.
 fn name(matches: &ArgMatches) -> Result<String, CommandError> {
     let name = required(matches, "datacenter")?.to_lowercase();
     if !name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_')) {
@@ -113,7 +113,7 @@ fn name(matches: &ArgMatches) -> Result<String, CommandError> {
     Ok(name)
 }
 
-/// Creates its replication token again, if the primary has lost it.
+/// Handles a datacenter that the folder already has. Recreates its replication token if the primary has lost it.
 fn already_added(
     folder: &Folder,
     servers: &[Address],

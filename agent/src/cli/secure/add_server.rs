@@ -77,7 +77,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         report += &format!("==> {address} is a server already, and keeps its files in {}\n", dir.display());
     } else {
         let rings = connector.probe_any(&folder, &primary::keyring_request());
-        // The folder's key may have been rotated.
+        // Prefers the running cluster's gossip key, since the one in the folder may have been rotated.
         if let Some(Ok(key)) = rings.map(|rings| primary::gossip_key(&rings)) {
             config["encrypt"] = key.into();
         }
@@ -93,7 +93,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             config["advertise_addr_wan"] = json!(address);
         }
 
-        // Without the CA's key, the list must not change.
+        // Fails before the list of servers is changed if the CA's key is missing.
         folder.ca()?;
         // The list comes first and the configuration last, so that a repetition completes the same directory.
         folder.save()?;
@@ -111,7 +111,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     Ok(Output::text(report + &server_steps(address, &dir, &installed)))
 }
 
-/// The management token, if the cluster is yet to form. The new server may then be its first leader, which creates it.
+/// The management token for a new server, if the cluster has not formed: as first leader, it would create the token.
 fn initial_token(folder: &Folder) -> Option<String> {
     let token = folder.setting("/acl/tokens/initial_management")?;
     let current = files::read(&folder.operator().join(folder::MANAGEMENT_TOKEN)).ok()?;

@@ -19,7 +19,7 @@ impl Address {
         text.parse().ok().map(Self::Ip).or_else(name)
     }
 
-    /// Only for an invitation, whose addresses no certificate names.
+    /// Parses an address with an optional port. Only invitations allow a port: their addresses go into no certificate.
     pub(super) fn parse_with_port(text: &str) -> Option<Self> {
         match split(text)? {
             (host, None) => Self::parse(host),

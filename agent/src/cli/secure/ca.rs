@@ -1,5 +1,5 @@
-//! Replaces the CA in the folder in two steps, each of which can be repeated. Agents need none, since the old CA signs
-//! the new one.
+//! Replaces the CA in the folder in two repeatable steps: add the new CA, then drop the old one. Agents need no manual
+//! step, since the old CA signs the new one.
 
 use super::certificates;
 use super::files::{self, PRIVATE, PUBLIC};
@@ -11,7 +11,7 @@ use lictor_api::ca::agents;
 use lictor_api::ca::pem;
 
 pub(super) const CA_DAYS: u32 = 3650;
-/// Verifiers limit the length of a chain.
+/// Maximum number of cross-signed CA certificates that are kept, since verifiers limit the length of a chain.
 const CROSS_SIGNED_MAX: usize = 4;
 
 /// Generates a CA that signs from now on, unless a replacement has begun. The old one stays trusted. Returns the next steps.
@@ -41,7 +41,7 @@ pub(super) fn add(folder: &Folder) -> Result<String, CommandError> {
     Ok(steps)
 }
 
-/// Leaves only the CA that signs, unless a server still needs another. Returns the next steps.
+/// Removes all CAs but the signing one, unless a server still needs another. Returns the next steps.
 pub(super) fn drop_old(folders: &[Folder]) -> Result<String, CommandError> {
     let folder = &folders[0];
     let all = folder.ca()?;
@@ -80,7 +80,7 @@ pub(super) fn drop_old(folders: &[Folder]) -> Result<String, CommandError> {
     Ok(unseen.map(note).chain([steps]).collect())
 }
 
-/// Empty unless a replacement is unfinished.
+/// A reminder to drop the old CA; empty unless a CA replacement is unfinished.
 pub(super) fn replacement_note(folder: &Folder) -> String {
     if !folder.is_replacing_ca() {
         return String::new();

@@ -14,7 +14,7 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// How many servers are asked before the files decide, and how long each may take.
+/// How many servers are asked for the primary before the folder's files are used instead, and the timeout for each.
 const SERVERS_MAX: usize = 4;
 pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -31,7 +31,7 @@ impl Connector<'_> {
         flag_value(self.matches, "datacenter").map_or_else(|| self.primary(), |name| Folder::named(self.matches, &name))
     }
 
-    /// After a promotion, the first datacenter may be gone or still call itself the primary. So only the others are asked.
+    /// The primary datacenter's folder. Only added datacenters are asked: after a promotion, the first may be wrong.
     pub(super) fn primary(self) -> Result<Folder, CommandError> {
         let mut added = Folder::all(self.matches)?;
         let first = added.remove(0);
@@ -54,7 +54,7 @@ impl Connector<'_> {
         folder.servers().values().take(SERVERS_MAX).find_map(|server| self.probe(folder, server, request.clone()))
     }
 
-    /// A read for a command that also works without a running cluster.
+    /// Sends a read to one server, and returns its JSON. `None` on any failure, since the cluster need not be running.
     pub(super) fn probe(self, folder: &Folder, server: &Address, request: Request) -> Option<Value> {
         // The environment may name an agent of another cluster, which must not get this folder's token.
         let given =
@@ -74,7 +74,7 @@ impl Connector<'_> {
         Ok(Client::new(Options::resolve(&|name| self.flag(name), false, &env)?)?)
     }
 
-    /// `-datacenter` selects files here, and is no parameter of the requests.
+    /// The value of a client flag. `-datacenter` is withheld, since here it selects files and is not sent in requests.
     fn flag(self, name: &str) -> Option<String> {
         if name == "datacenter" { None } else { self.matches.try_get_one::<String>(name).ok().flatten().cloned() }
     }
@@ -131,7 +131,7 @@ pub(super) fn datacenter(client: &Client, expected: Option<&str>) -> Result<Stri
     }
 }
 
-/// The folder's value for a variable of the environment.
+/// The value that the folder supplies for an unset environment variable: the address, the token or the CA file.
 fn default(folder: &Folder, server: &Address, variable: &str) -> Option<String> {
     match variable {
         "CONSUL_HTTP_ADDR" => Some(format!("https://{}", server.with_port(HTTPS_PORT))),

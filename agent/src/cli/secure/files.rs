@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// The files of an agent.
+/// The names of the files in an agent's configuration directory.
 pub(super) const CONFIG: &str = "agent.json";
 pub(super) const CA: &str = "authority.pem";
 pub(super) const CERTIFICATE: &str = "certificate.pem";
@@ -18,7 +18,7 @@ pub(super) const KEY: &str = "key.pem";
 pub(super) const PUBLIC: u32 = 0o644;
 pub(super) const PRIVATE: u32 = 0o600;
 
-/// For `map_err`.
+/// For `map_err`: converts an I/O error to the message "cannot VERB PATH: CAUSE".
 pub(super) fn cannot(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> CommandError {
     move |error| CommandError::Refused(format!("cannot {verb} {}: {}", path.display(), cause(&error)))
 }
@@ -58,7 +58,7 @@ pub(super) fn remove(path: &Path) -> Result<(), CommandError> {
 /// the group of its directory.
 pub(super) fn write(dir: &Path, name: &str, mode: u32, text: &str) -> Result<(), CommandError> {
     let path = dir.join(name);
-    // A sidecar writes its invitation at every start, which must also work on a full disk.
+    // An unchanged file is not written: a sidecar saves its invitation at every start, even on a full disk.
     if fs::read_to_string(&path).is_ok_and(|old| old == text) {
         return Ok(());
     }

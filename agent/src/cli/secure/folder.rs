@@ -26,11 +26,11 @@ const OPERATOR: &str = "operator";
 pub(super) const CLUSTER: &str = "cluster.json";
 pub(super) const INVITATION_KEY: &str = "introductions-key.pem";
 pub(super) const MANAGEMENT_TOKEN: &str = "management-token";
-/// Each CA as signed by its predecessor, the newest first.
+/// The file with each CA's certificate as signed by its predecessor, the newest first.
 pub(super) const CROSS_SIGNED: &str = "cross-signed.pem";
-/// The least default lifetime of a server's certificate.
+/// The lower bound of the default lifetime of a server's certificate, in days.
 const SERVER_DAYS_MIN: u32 = 730;
-/// The longest lifetime that Apple's verifier accepts.
+/// The longest certificate lifetime that Apple's verifier accepts, in days.
 const APPLE_DAYS_MAX: u32 = 825;
 
 /// What a new agent has to know of the cluster.
@@ -38,9 +38,9 @@ const APPLE_DAYS_MAX: u32 = 825;
 pub(super) struct Cluster {
     pub(super) datacenter: String,
     pub(super) domain: String,
-    /// In the order of their directories.
+    /// The servers' addresses, in the order of their directories `server1`, `server2`, …
     pub(super) servers: Vec<Address>,
-    /// The numbers of removed servers. These stay in `servers`, so that the others keep theirs.
+    /// The numbers of removed servers. They stay in `servers`, so that the other servers keep their numbers.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) removed: BTreeSet<usize>,
     /// The trusted CA certificates in PEM.
@@ -57,7 +57,7 @@ impl Cluster {
         Self { datacenter, domain, servers, removed: BTreeSet::new(), authority, secret: None, shared_port: None }
     }
 
-    /// The servers that one of a new datacenter joins.
+    /// All servers except the one at `address`.
     pub(super) fn others(&self, address: &Address) -> Vec<&Address> {
         self.servers.iter().filter(|server| *server != address).collect()
     }
@@ -67,7 +67,7 @@ impl Cluster {
 pub(super) struct Folder {
     pub(super) path: PathBuf,
     pub(super) cluster: Cluster,
-    /// The prefix of its files' names; empty for the datacenter of `secure init`.
+    /// The prefix of the datacenter's file names; empty for the datacenter of `secure init`.
     prefix: String,
     presented: OnceLock<Vec<(Address, CertificateDer<'static>)>>,
 }
@@ -119,7 +119,7 @@ impl Folder {
         }
     }
 
-    /// Whether it is the datacenter of `secure init`.
+    /// Whether this is the datacenter that `secure init` created.
     pub(super) const fn is_first(&self) -> bool {
         self.prefix.is_empty()
     }
@@ -128,7 +128,7 @@ impl Folder {
         self.cluster.datacenter.eq_ignore_ascii_case(datacenter)
     }
 
-    /// A setting of its servers, by JSON pointer.
+    /// A setting in the configuration of the datacenter's servers, by JSON pointer.
     pub(super) fn setting(&self, pointer: &str) -> Option<String> {
         let config: Value = files::read_json(&self.model_server().ok()?.join(CONFIG)).ok()?;
         Some(config.pointer(pointer)?.as_str()?.to_owned())
@@ -138,7 +138,7 @@ impl Folder {
         let entries = std::fs::read_dir(self.operator()).map_err(files::cannot("read", &self.operator()))?;
         let prefixes =
             entries.flatten().filter_map(|entry| Some(entry.file_name().to_str()?.strip_suffix(CLUSTER)?.to_owned()));
-        // A dot begins a temporary file.
+        // Names that begin with a dot are temporary files.
         let prefixes: BTreeSet<_> = prefixes.filter(|name| name.ends_with('-') && !name.starts_with('.')).collect();
         prefixes.into_iter().map(|prefix| Self::read(self.path.clone(), prefix)).collect()
     }
@@ -146,7 +146,7 @@ impl Folder {
     fn read(path: PathBuf, prefix: String) -> Result<Self, CommandError> {
         let cluster = files::read_json(&path.join(OPERATOR).join(format!("{prefix}{CLUSTER}")))?;
         let mut folder = Self { prefix, ..Self::new(path, cluster) };
-        // The operator replaces the CA in its own file.
+        // The CA file overrides the copy in the cluster's file, since an operator may have replaced the CA there.
         let [ca, _] = folder.ca_files();
         if ca.exists() {
             folder.cluster.authority = files::read(&ca)?;
@@ -158,8 +158,8 @@ impl Folder {
         files::write(&self.operator(), &format!("{}{CLUSTER}", self.prefix), PRIVATE, &files::json(&self.cluster))
     }
 
-    /// The audience of invitations. All datacenters trust one key, so this keeps an invitation from being used once in
-    /// each.
+    /// The JWT audience of this datacenter's invitations. All datacenters trust one signing key, so the audience keeps
+    /// an invitation from being used in another.
     pub(super) fn audience(&self) -> String {
         format!("{}{ISSUER}", self.prefix)
     }
@@ -179,7 +179,7 @@ impl Folder {
         self.command(&format!("add-server{datacenter} -server={server}"))
     }
 
-    /// The name by which its servers' certificates differ from all others.
+    /// The DNS name that only the certificates of this datacenter's servers have: `server.DATACENTER.DOMAIN`.
     pub(super) fn server_name(&self) -> String {
         format!("server.{}.{}", self.cluster.datacenter, self.cluster.domain.trim_end_matches('.'))
     }
@@ -188,7 +188,7 @@ impl Folder {
         self.path.join(OPERATOR)
     }
 
-    /// The CA's certificates and its key.
+    /// The paths of the CA's certificate file and key file.
     pub(super) fn ca_files(&self) -> [PathBuf; 2] {
         authority_files(&self.cluster.domain).map(|name| self.operator().join(name))
     }
@@ -198,17 +198,17 @@ impl Folder {
         Ok(PemPair { certificate: self.cluster.authority.clone(), key: files::read(&key)? })
     }
 
-    /// Whether it still trusts an old CA beside the new one.
+    /// Whether the folder still trusts an old CA in addition to the new one.
     pub(super) fn is_replacing_ca(&self) -> bool {
         certificates(&self.cluster.authority).len() > 1
     }
 
-    /// The servers that responded when this was first called, each with its certificate.
+    /// The servers that respond, each with the certificate that it presents. They are contacted only on the first call.
     pub(super) fn presented(&self) -> &[(Address, CertificateDer<'static>)] {
         self.presented.get_or_init(|| handshake::presented_certificates(self))
     }
 
-    /// Servers present these certificates after their own, for those who trust an earlier CA.
+    /// The cross-signed CA certificates in PEM, which servers append to their own for clients that trust an old CA.
     pub(super) fn cross_signed(&self) -> Result<String, CommandError> {
         let path = self.operator().join(CROSS_SIGNED);
         if path.exists() { files::read(&path) } else { Ok(String::new()) }
@@ -258,7 +258,8 @@ impl Folder {
         servers
     }
 
-    /// With the removed ones. A server's own configuration takes precedence: it may have been moved or added by hand.
+    /// The addresses of all servers by number, including removed ones. An address in a server's own configuration wins:
+    /// the server may have been moved or added by hand.
     pub(super) fn all_servers(&self) -> BTreeMap<usize, Address> {
         let listed = (1..).zip(self.cluster.servers.iter().cloned());
         if self.cluster.secret.is_some() {
@@ -273,7 +274,7 @@ impl Folder {
             Some((number.into(), Address::Ip(address("advertise_addr").or_else(|| address("bind_addr"))?)))
         });
 
-        // A name stays valid wherever its server binds.
+        // A server listed by DNS name keeps that name, whatever address it binds.
         let is_named = |number| listed.clone().any(|server| matches!(server, (of, Address::Name(_)) if of == number));
         let configured: BTreeMap<usize, Address> = configured.filter(|(number, _)| !is_named(*number)).collect();
         listed
@@ -284,7 +285,7 @@ impl Folder {
             .collect()
     }
 
-    /// By default, a server's certificate lasts as long as the CA, so that it needs no renewal.
+    /// The default lifetime of a server's certificate in days: as long as the CA lasts, so that it needs no renewal.
     pub(super) fn server_days(&self) -> u32 {
         // Rounded up to whole days, since the CA's remaining time shrinks while the servers are certified.
         let days = agents::days_left(&self.cluster.authority, now() + 1) + 1;
@@ -310,12 +311,12 @@ impl Folder {
         self.shared_port().map_or(Ok(()), |port| port.write(&self.server_dir(number), address))
     }
 
-    /// `None` also on Kubernetes, where the chart has the port's settings, and the folder only its names.
+    /// The settings of the servers' shared port. `None` on Kubernetes too, where the Helm chart has them.
     pub(super) fn shared_port(&self) -> Option<&SharedPort> {
         if self.cluster.secret.is_none() { self.cluster.shared_port.as_ref() } else { None }
     }
 
-    /// The first half of [`Self::certify`], which writes nothing.
+    /// Issues a server's certificate and key as [`Self::certify`] does, but writes nothing.
     pub(super) fn issue(&self, number: usize, address: &Address, days: u32) -> Result<PemPair, CommandError> {
         let dir = self.server_dir(number);
         let mut request = CertificateOptions {
@@ -341,7 +342,7 @@ impl Folder {
     pub(super) fn install(&self, number: usize, PemPair { certificate, key }: &PemPair) -> Result<(), CommandError> {
         let dir = self.server_dir(number);
         files::make_dir(&dir)?;
-        // The operator may have installed these by hand.
+        // The old files are backed up, since the operator may have installed them by hand.
         for name in [CA, KEY, CERTIFICATE] {
             self.keep_copy(&dir.join(name), &format!("{}server{number}-{name}", self.prefix))?;
         }

@@ -15,22 +15,22 @@ pub(super) fn resolve(server: &Address) -> impl Iterator<Item = SocketAddr> + us
     server.with_port(HTTPS_PORT).to_socket_addrs().into_iter().flatten()
 }
 
-/// The folder's servers that respond with a server's certificate. One that has another in `tls.https` shows nothing about
-/// the CA.
+/// The folder's servers that present a server certificate, each with that certificate. A separate certificate from
+/// `tls.https` is skipped, since it shows nothing about the CA.
 pub(super) fn presented_certificates(folder: &Folder) -> Vec<(Address, CertificateDer<'static>)> {
     let Ok(name) = ServerName::try_from(folder.server_name()) else { return Vec::new() };
     let presented = |server: Address| {
         let certificate = resolve(&server).find_map(|address| handshake(address, &name))?;
         lictor_pki::verify_name(&certificate, &name).is_ok().then_some((server, certificate))
     };
-    // Concurrently, so that lost servers cost one timeout.
+    // The servers are contacted concurrently, so that all unreachable ones together cost one timeout.
     std::thread::scope(|scope| {
         let threads = Vec::from_iter(folder.servers().into_values().map(|server| scope.spawn(|| presented(server))));
         threads.into_iter().filter_map(|thread| thread.join().ok()?).collect()
     })
 }
 
-/// Accepts any certificate, and sends no request.
+/// Performs a TLS handshake without verification or a request, and returns the server's certificate.
 fn handshake(address: SocketAddr, name: &ServerName<'static>) -> Option<CertificateDer<'static>> {
     let mut socket = TcpStream::connect_timeout(&address, PROBE_TIMEOUT).ok()?;
     socket.set_read_timeout(Some(PROBE_TIMEOUT)).ok()?;
@@ -40,7 +40,7 @@ fn handshake(address: SocketAddr, name: &ServerName<'static>) -> Option<Certific
     connection.peer_certificates()?.first().cloned()
 }
 
-/// Whether one of these CAs, in PEM, has signed the certificate itself.
+/// Whether one of the CAs in `cas` (PEM) has signed the certificate directly.
 pub(super) fn is_signed_by(certificate: &CertificateDer<'static>, cas: &str) -> bool {
     leads_to(std::slice::from_ref(certificate), &certificates(cas))
 }

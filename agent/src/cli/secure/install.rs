@@ -66,7 +66,7 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
     Ok(Output::text(format!("==> Installed in {}\n==> {next_step}\n", dir.display())))
 }
 
-/// A dropped CA has signed its successor, so the installed certificate still leads to it.
+/// Whether `source` would restore a CA that `dir` has dropped: one that the installed certificate still chains to.
 fn restores_dropped_ca(source: &Path, dir: &Path) -> bool {
     let read = |dir: &Path, name: &str| certificates(&files::read(&dir.join(name)).unwrap_or_default());
     let installed = read(dir, CA);
@@ -100,7 +100,7 @@ fn permit_one_bootstrap(config: &Value, dir: &Path) -> Result<(), CommandError> 
     match write_permit(data_dir) {
         Ok(()) => files::write(dir, BOOTSTRAP_ONCE, PUBLIC, &format!("{}\n", data_dir.display())),
         Err(error) if requirement.exists() => Err(error),
-        // A user who may not write that directory will choose another.
+        // The error is ignored: a user who may not write the data directory will choose another.
         Err(_) => Ok(()),
     }
 }
@@ -109,7 +109,7 @@ fn write_permit(data_dir: &Path) -> Result<(), CommandError> {
     if let Some(parent) = data_dir.parent()
         && !data_dir.exists()
     {
-        // Its owner would otherwise be root, where the agent's user could have created it.
+        // The directory gets its parent's owner. It would otherwise belong to root, and not to the agent's user.
         files::make_dir(data_dir)?;
         let inherited = parent.metadata().and_then(|model| os::fs::inherit_permissions(data_dir, &model, 0o700));
         inherited.map_err(files::cannot("make", data_dir))?;

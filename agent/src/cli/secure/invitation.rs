@@ -16,13 +16,13 @@ use std::path::{Path, PathBuf};
 
 /// What precedes the invitation in the output of `secure join-token`.
 const COMMAND: &str = "lictor secure join -invitation=";
-/// Where in its data directory an agent has the configuration of its invitation.
+/// The subdirectory of an agent's data directory that holds the configuration made from its invitation.
 const ACCEPTED_DIR: &str = "invitation";
 
 /// What a new agent needs to join. It is encoded as one command-line argument.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Invitation {
-    /// `None` for a group.
+    /// The name of the invited node; `None` for an invitation for a group of nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) node: Option<String>,
     pub(super) token: String,
@@ -36,8 +36,8 @@ impl Invitation {
         format!("{COMMAND}{}", URL_SAFE_NO_PAD.encode(files::json(self)))
     }
 
-    /// Also accepts the whole [`Self::command`], so that a variable can hold the output of `secure join-token`. Quotes and line
-    /// breaks come from files of variables, from YAML and from mail. `source` names the text in an error.
+    /// Decodes an invitation, or the whole [`Self::command`] that `secure join-token` prints. Ignores quotes and line
+    /// breaks, which env files, YAML and mail may add. `source` names the text in an error.
     pub(crate) fn decode(text: &str, source: &str) -> Result<Self, CommandError> {
         let encoded = text.rsplit('=').next().unwrap_or_default();
         let encoded = encoded.replace(|c: char| c.is_whitespace() || matches!(c, '"' | '\'' | '\\'), "");
@@ -47,7 +47,7 @@ impl Invitation {
         })
     }
 
-    /// The variable that gives an invitation, with its value.
+    /// The name and value of the environment variable that supplies an invitation, if one is set.
     pub(crate) fn variable(env: impl Fn(&str) -> Option<String>) -> Option<(&'static str, String)> {
         let read = |name| Some((name, env(name).filter(|value| !value.trim().is_empty())?));
         [INVITATION_VARIABLE, INVITATION_FILE_VARIABLE].into_iter().find_map(read)
@@ -61,7 +61,7 @@ impl Invitation {
         match flag.map(|text| ("-invitation", text)).or_else(|| Self::variable(env)) {
             Some((INVITATION_FILE_VARIABLE, path)) => {
                 let text = read_text(Path::new(&path)).map_err(|error| {
-                    // Not quoted, since it may be the invitation itself.
+                    // The message omits the path, since it may be the secret invitation, given by mistake.
                     let cause = cause(&error);
                     CommandError::Refused(format!(
                         "the file that {INVITATION_FILE_VARIABLE} names cannot be read: {cause}"
@@ -102,8 +102,8 @@ impl Invitation {
         Ok(dir)
     }
 
-    /// The result of an earlier [`Self::accept`], if [`Self::read`] has failed with `error`. The file of a secret is often removed
-    /// after its first use.
+    /// Falls back to the directory of an earlier [`Self::accept`] after [`Self::read`] has failed with `error`, since a
+    /// secret's file is often removed after its first use.
     pub(crate) fn last_accepted(data_dir: Option<&Path>, error: CommandError) -> Result<PathBuf, CommandError> {
         match (data_dir.map(|dir| dir.join(ACCEPTED_DIR)), error) {
             (Some(dir), CommandError::Refused(reason)) if dir.join(CONFIG).exists() => {

@@ -79,7 +79,7 @@ impl Inventory {
         self.invitations.iter().any(|invitation| invitation.id == machine.invitation && invitation.no_gossip)
     }
 
-    /// The invitations of the node's group. It may have any of them, not only the one with which it has enrolled.
+    /// The invitations of the node's group. The node may hold any of them, not only the one that it enrolled with.
     pub(super) fn of_group(&self, node: &str) -> impl Iterator<Item = &WireInvitation> {
         let groups = self.invitations.iter().filter(|invitation| !invitation.group.is_empty());
         groups.filter(move |invitation| Invitee::Group(invitation.group.clone()).includes(&folded(node)))

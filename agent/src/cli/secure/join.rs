@@ -78,7 +78,7 @@ fn update(invitation: &Invitation, dir: &Path, matches: &ArgMatches) -> Result<O
             if new == old {
                 return Ok(Output::line("==> Nothing has changed: the agent has this invitation already."));
             }
-            // An image must stop trusting a replaced CA, although its data directory is empty.
+            // Updates the CA file, so that a machine image with an empty data directory stops trusting a replaced CA.
             let configured = configured_cas(dir);
             if certificates(&cluster.authority).iter().any(|authority| !configured.contains(authority)) {
                 files::write(dir, CA, PUBLIC, &cluster.authority)?;
@@ -99,7 +99,7 @@ fn update(invitation: &Invitation, dir: &Path, matches: &ArgMatches) -> Result<O
             }
             merge(&mut new, invitation.settings(dir));
             files::write(dir, CA, PUBLIC, &invitation.cluster.authority)?;
-            // With these, the agent would first join its former cluster, which a thief may control.
+            // With its old enrolment files, the agent would first rejoin its former cluster, which may be compromised.
             for file in &enrolment {
                 files::remove(file)?;
             }
@@ -114,7 +114,7 @@ fn update(invitation: &Invitation, dir: &Path, matches: &ArgMatches) -> Result<O
         Some(subject) => return Err(conflict(&path, subject)),
     };
 
-    // Without an enrolment of this invitation, the directory may be another agent's.
+    // The cached CAs are removed only after an enrolment: without one, the directory may be another agent's.
     if may_differ && !enrolment.is_empty() {
         files::remove(&data_dir(&old).join(ServerCas::FILE))?;
     }
@@ -141,7 +141,7 @@ fn difference(invitation: &Invitation, config: &Value, dir: &Path) -> Option<&'s
     } else if config["datacenter"] != invitation.cluster.datacenter {
         Some("datacenter")
     } else if is_same_invitee {
-        // The operator may have added the setting to the same invitation.
+        // Only a new invitation is compared: the operator may have added `disable_gossip` to the current one.
         let is_new = config["auto_config"]["intro_token"] != invitation.token;
         (is_new && (config["disable_gossip"] == true) != invitation.no_gossip).then_some(GOSSIP_SETTING)
     } else {
@@ -157,7 +157,7 @@ fn configured_cas(dir: &Path) -> Vec<CertificateDer<'static>> {
     certificates(&files::read(&dir.join(CA)).unwrap_or_default())
 }
 
-/// While a CA is being replaced, either side may list two.
+/// Whether the agent trusts one of the invitation's CAs. During a CA replacement, either side may list two.
 fn trusts(dir: &Path, data_dir: &Path, invitation: &Invitation) -> bool {
     let mut trusted = configured_cas(dir);
     trusted.extend(ServerCas::load(data_dir).in_place_of(&trusted));

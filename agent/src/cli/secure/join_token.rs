@@ -23,7 +23,7 @@ use std::time::Duration;
 
 /// How long an invitation for one node is valid by default.
 const NODE_VALIDITY: Duration = Duration::from_secs(3600);
-/// An invitation is one argument of a command, and must fit into a cloud's user data.
+/// Maximum bytes of CA certificates in an invitation, which must fit into one argument and into a cloud's user data.
 const AUTHORITY_MAX: usize = 8 << 10;
 const FIXED_ADDRESSES: &str = "Warning: the invitation has the addresses of the current servers, and fails once all of them \
                                are replaced. Give a lasting DNS name with -server\n";
@@ -85,7 +85,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     }
 }
 
-/// The chart's Service `NAME` loses the server port when it is published, whereas `NAME-server` never does.
+/// Maps the Helm chart's Service `NAME` to `NAME-server`, which keeps the server port even if `NAME` is published.
 fn lasting_service(address: &Address) -> Address {
     let Address::Name(name) = address else { return address.clone() };
     match name.split_once('.') {

@@ -79,7 +79,7 @@ fn server_steps(address: &Address, dir: &Path, installed: &Path) -> String {
     )
 }
 
-/// The `-installed` of `secure init`, if it had one. `config` is that in `model`.
+/// The directory given to `secure init -installed`, if any, from `config`, the server configuration in `model`.
 fn install_dir(config: &Value, model: &Path) -> Option<PathBuf> {
     let dir = Path::new(config["tls"]["defaults"]["cert_file"].as_str()?).parent()?;
     (dir.file_name() != model.file_name()).then(|| dir.to_owned())

@@ -16,7 +16,7 @@ const CA: &str = "export CONSUL_CACERT=";
 const TOKEN: &str = "export CONSUL_HTTP_TOKEN=\"$(cat ";
 const TARGETS: &str = "      - targets: ";
 
-/// Writes those that the folder lacks, as one of an earlier release does.
+/// Writes the shell and Prometheus files that the folder lacks, as a folder from an earlier release does.
 pub(super) fn create(folder: &Folder) -> Result<(), CommandError> {
     let [ca, _] = folder.ca_files();
     let [addresses, targets] = server_lines(folder);
@@ -56,7 +56,7 @@ fn server_lines(folder: &Folder) -> [String; 2] {
     [format!("{ADDRESS}'{first}'\n{SERVERS}'{}'", urls.join(",")), format!("{TARGETS}{}", json!(targets))]
 }
 
-/// The lines that name files, for a shell. They find the directory after it has moved, by an ID that only its copies have.
+/// The shell lines that set the CA and token paths. They find a moved directory by a random ID in its variables file.
 fn path_lines(folder: &Folder) -> Result<String, CommandError> {
     let [ca, _] = authority_files(&folder.cluster.domain).map(|name| shell_word(&name));
     let original = quoted(&folder.operator());
@@ -99,7 +99,7 @@ pub(super) fn update(folder: &Folder) -> Result<String, CommandError> {
     Ok(variables + &replace_lines(folder, PROMETHEUS, &[TARGETS], &targets)?)
 }
 
-/// Replaces the lines with these beginnings, if the first one names a server. Otherwise they are the operator's own.
+/// Replaces the lines of `file` that begin with `starts` with `text`, unless the operator has customized the first.
 fn replace_lines(folder: &Folder, file: &str, starts: &[&str], text: &str) -> Result<String, CommandError> {
     let path = folder.operator().join(file);
     if !path.exists() {

@@ -34,7 +34,7 @@ pub(super) enum Change<'a> {
     OldCaRemoval,
 }
 
-/// Refuses folders that are behind their datacenters. Returns a report of what could not be compared.
+/// Fails if a running datacenter shows that its folder is outdated. Returns a report of what could not be compared.
 pub(super) fn refuse(connector: Connector<'_>, folders: &[Folder], change: Change<'_>) -> Result<String, CommandError> {
     if is_on(connector.matches, FORCE) {
         return Ok(String::new());
@@ -68,7 +68,7 @@ pub(super) fn refuse(connector: Connector<'_>, folders: &[Folder], change: Chang
             continue;
         }
         let responding = Vec::from_iter(presented.iter().map(|(server, _)| server.clone()));
-        // Such a datacenter would not get the new CA.
+        // A datacenter that the folder lacks would not get the new CA.
         if matches!(change, Change::NewCa | Change::OldCaRemoval)
             && let Some(name) = unknown_datacenter(connector, folder, &responding, folders)
         {
@@ -90,8 +90,8 @@ pub(super) fn refuse(connector: Connector<'_>, folders: &[Folder], change: Chang
     Ok(report)
 }
 
-/// A server with a certificate of the new CA that this folder has not issued. Dropping the old CA renews the
-/// certificates, and shows in no other way.
+/// Finds a server whose certificate has the current CA but was not issued from this folder. That is the only sign that
+/// another copy of the folder has dropped the old CA.
 fn renewed_elsewhere(folder: &Folder) -> Option<&Address> {
     let signing = folder.ca().ok().and_then(|ca| agents::signing_certificate(&ca).ok()).unwrap_or_default();
     let current = folder
@@ -104,7 +104,7 @@ fn renewed_elsewhere(folder: &Folder) -> Option<&Address> {
     folder.presented().iter().find(|(_, certificate)| is_foreign(certificate)).map(|(server, _)| server)
 }
 
-/// A datacenter that the folder's servers know, and that is none of `all`.
+/// The name of a datacenter that the folder's servers know, but that is missing from `all`.
 fn unknown_datacenter(
     connector: Connector<'_>,
     folder: &Folder,
@@ -116,7 +116,7 @@ fn unknown_datacenter(
     names.into_iter().find(|name| !all.iter().any(|known| known.is_of(name)))
 }
 
-/// The names of the live voters that are none of the folder's servers. `None` if that is unknown.
+/// The names of the live voters that the folder does not list. `None` if that cannot be determined.
 fn unknown_voters(
     connector: Connector<'_>,
     folder: &Folder,
@@ -139,7 +139,7 @@ fn unknown_voters(
 
     let mut voters = peers["Servers"].as_array()?.clone();
     voters.retain(|voter| voter["Voter"] == true && is_alive(&members, voter) && !is_listed(voter));
-    // A server that responds but could not be read, as with an expired certificate, may be one of them.
+    // The unknown voters may be listed servers whose identity could not be read, as with an expired certificate.
     if (1..=responding.len() - selves.len()).contains(&voters.len()) {
         return None;
     }

@@ -11,7 +11,7 @@ const BOOTSTRAP: [&str; 2] = ["bootstrap", "bootstrap_expect"];
 /// The usual size of a cluster.
 pub(super) const FIRST_SERVERS: usize = 3;
 
-/// Lets this many empty servers form a cluster. With 0, the server can only join one.
+/// Sets `bootstrap` or `bootstrap_expect` for a cluster of `servers` servers. With 0, the server can only join.
 pub(super) fn bootstrap_settings(config: &mut Value, servers: usize) {
     if let Some(settings) = config.as_object_mut() {
         settings.retain(|key, _| !BOOTSTRAP.contains(&key.as_str()));
@@ -25,7 +25,7 @@ pub(super) fn bootstrap_settings(config: &mut Value, servers: usize) {
 
 /// Updates the configuration of each current server. Returns a report.
 pub(super) fn update_all(folder: &Folder) -> Result<String, CommandError> {
-    // The chart has these settings.
+    // On Kubernetes, the Helm chart has these settings.
     if folder.cluster.secret.is_some() {
         return Ok(String::new());
     }
@@ -61,13 +61,13 @@ pub(super) fn update_all(folder: &Folder) -> Result<String, CommandError> {
     Ok(report)
 }
 
-/// The servers that form a cluster if all of them are empty: those that could before, and others until there are three.
-/// Their number is also the intended size, which a server that is added before another retires must not raise.
+/// The numbers of the servers that may bootstrap the cluster: those that could before, plus others up to three. Their
+/// count is also the intended cluster size, so adding a replacement server must not raise it.
 fn founders(folder: &Folder, configs: &BTreeMap<usize, Value>) -> Vec<usize> {
     let (mut founders, others): (Vec<_>, Vec<_>) =
         folder.servers().into_keys().partition(|number| configs.get(number).is_some_and(forms_cluster));
     founders.extend(others.into_iter().take(FIRST_SERVERS.saturating_sub(founders.len())));
-    // An added server may be the only one before it has joined the one that it replaces.
+    // A sole added server must not bootstrap: it may not yet have joined the server that it replaces.
     if founders.len() == 1 && founders != [1] { Vec::new() } else { founders }
 }
 

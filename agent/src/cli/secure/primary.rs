@@ -14,7 +14,7 @@ use std::net::SocketAddr;
 const POLICY: &str = "datacenter-replication";
 const RULES: &str = "acl = \"write\"";
 
-/// Has no `Debug`, because it holds secrets.
+/// The addresses and secrets with which a secondary joins its primary. Has no `Debug`, because of the secrets.
 pub(super) struct Access {
     /// The WAN gossip addresses of the primary's servers.
     pub(super) join: Vec<SocketAddr>,
@@ -22,7 +22,7 @@ pub(super) struct Access {
     pub(super) replication_token: String,
 }
 
-/// Writes to the primary only after everything else was read.
+/// Collects a new secondary's `Access` from the primary. The replication token is created last, after all reads.
 pub(super) fn grant_access(client: &Client, primary: &str, secondary: &str) -> Result<Access, CommandError> {
     let replication = client.find::<Value>("/v1/operator/replication", &[]);
     match replication.map_err(CommandError::context("Error reading the state of replication"))? {
@@ -43,13 +43,13 @@ pub(super) fn grant_access(client: &Client, primary: &str, secondary: &str) -> R
     Ok(Access { join, gossip_key, replication_token })
 }
 
-/// Gives a stalled secondary's secret its token and policy again. Returns whether anything was missing.
+/// Recreates a stalled secondary's replication token with the same secret. Returns whether anything was missing.
 pub(super) fn restore_access(client: &Client, secondary: &str, secret: &str) -> Result<bool, CommandError> {
     let tokens =
         client.get::<Vec<Value>>("/v1/acl/tokens", &[]).map_err(CommandError::context("Error listing tokens"))?;
     let existing = tokens.iter().find(|token| token["SecretID"] == secret);
     let has_rules = existing.is_some_and(|token| ["Policies", "Roles"].iter().any(|key| token[key].get(0).is_some()));
-    // It may have got another token, because this secret has leaked.
+    // Only a refused secondary is repaired: a working one may have got another token because this secret leaked.
     if has_rules || !is_refused(client, secondary)? {
         return Ok(false);
     }
@@ -63,7 +63,7 @@ pub(super) fn restore_access(client: &Client, secondary: &str, secret: &str) -> 
     Ok(true)
 }
 
-/// Whether the primary refuses a secondary's token. It needs some seconds to learn that.
+/// Whether the primary refuses a secondary's replication token. Polls for 12 s, since the primary reports it late.
 fn is_refused(client: &Client, secondary: &str) -> Result<bool, CommandError> {
     for _ in 0..12 {
         let status: Value = client.get("/v1/operator/replication", &[])?;
@@ -107,7 +107,7 @@ pub(super) fn keyring_request() -> Request {
     Request::get("/v1/operator/keyring").query("local-only", "true")
 }
 
-/// The key in use, which differs from that in the folder after a rotation.
+/// The gossip key in use according to a keyring response. After a rotation, it differs from the key in the folder.
 pub(super) fn gossip_key(rings: &Value) -> Result<String, CommandError> {
     let lan = rings
         .as_array()
@@ -142,7 +142,7 @@ fn replication_policy(client: &Client) -> Result<String, CommandError> {
     Ok(text(&policy["ID"]))
 }
 
-/// The token's secret. An earlier attempt may have created it.
+/// The secret of the secondary's replication token, which is created unless an earlier attempt has done so.
 fn replication_token(client: &Client, policy: &str, secondary: &str) -> Result<String, CommandError> {
     let definition = token_definition(secondary, policy);
     let tokens = client.get::<Vec<Value>>("/v1/acl/tokens", &[("policy", policy.to_owned())]);

@@ -81,7 +81,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         _ => ca::replacement_note(&folders[0]),
     };
 
-    // With the CAs that they have now.
+    // The folders are read again, since their CAs may have just changed.
     let mut folders = read_folders()?;
     let has_port_flags = SharedPort::update(&mut folders[0].cluster, matches)?;
     if has_port_flags {
@@ -136,7 +136,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     Ok(output)
 }
 
-/// Also in the files of removed servers, which new ones may be modelled on.
+/// Writes the gossip key into each server's configuration, including removed servers, which may serve as templates.
 fn set_gossip_key(folders: &[Folder], key: &str, bootstraps: bool) -> Result<String, CommandError> {
     if !STANDARD.decode(key).is_ok_and(|bytes| Key::from(bytes).checked().is_ok()) {
         return Err(CommandError::usage("-gossip-key must have 16, 24 or 32 bytes in base64: lictor keygen makes one"));
@@ -163,7 +163,7 @@ fn set_gossip_key(folders: &[Folder], key: &str, bootstraps: bool) -> Result<Str
     Ok(report + note)
 }
 
-/// Adds what only the first servers of a datacenter get, unless this server was removed.
+/// Adds the bootstrap and join settings and the initial management token, unless the server was removed.
 fn with_bootstrap(mut config: Value, folder: &Folder, number: usize) -> Result<Value, CommandError> {
     let servers = folder.servers();
     if !servers.contains_key(&number) {

@@ -89,7 +89,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
 
 fn revoke_invitation(client: &Client, id: &str, machines: bool, flags: &str) -> Result<Output, CommandError> {
     let all = invitations::list(client)?;
-    // Not quoted, since it may be the invitation itself.
+    // The message omits the ID, since it may be the secret invitation, given by mistake.
     let unknown =
         "-invitation names no stored invitation: give an ID from lictor secure invitations, and its -datacenter";
     let invitation = all.iter().find(|invitation| id.parse() == Ok(invitation.id));
@@ -116,7 +116,7 @@ fn revoke_invitation(client: &Client, id: &str, machines: bool, flags: &str) -> 
     Ok(Output::text(format!("==> Revoked the invitation {id}\n{consequence}{remainder}")))
 }
 
-/// The access that a group keeps after the revocation of one invitation. `all`: the invitations before it, the oldest first.
+/// Reports the access that a group keeps through its other invitations. `all` lists the invitations, the oldest first.
 fn remainder_of_group(
     revoked: &WireInvitation,
     all: &[WireInvitation],
@@ -160,7 +160,7 @@ fn revoke_unused(client: &Client, inventory: &Inventory, node: &str) -> Result<S
     Ok(report)
 }
 
-/// Empty unless the node is of a group.
+/// A warning that the node may hold other invitations of its group; empty if it belongs to no group.
 fn group_warning(inventory: &Inventory, node: &str, flags: &str) -> String {
     let commands = inventory
         .of_group(node)
@@ -177,14 +177,14 @@ fn group_warning(inventory: &Inventory, node: &str, flags: &str) -> String {
 fn revoke_node(client: &Client, datacenter: &str, node: &str, flags: &str) -> Result<Output, CommandError> {
     let inventory = Inventory::read(client)?;
     let warning = group_warning(&inventory, node, flags);
-    // Before the tokens are listed, so that no enrolment adds to them.
+    // Invitations are revoked before the tokens are listed, so that no enrolment can create further tokens.
     let mut report = revoke_unused(client, &inventory, node)?;
     let machine = inventory.machines.iter().find(|machine| folded(&machine.node) == folded(node));
     let mut tokens: Vec<Value> =
         client.get("/v1/acl/tokens", &[]).map_err(CommandError::context("Error listing tokens"))?;
     tokens.retain(|token| !is_foreign(token, datacenter));
     let is_described = |token: &Value, kind: &str| is(&token["Description"], &format!("{kind} {node:?}"));
-    // An operator may have edited the description.
+    // The agent token is also matched by its stored accessor, since an operator may have edited its description.
     let stored = machine.and_then(|machine| machine.accessors.first()).map(ToString::to_string);
     let is_stored = |token: &Value| stored.as_deref() == Some(accessor(token));
     let agent_tokens: Vec<_> =
@@ -223,7 +223,7 @@ fn revoke_node(client: &Client, datacenter: &str, node: &str, flags: &str) -> Re
             report += &format!("==> Token {} also has its node identity, and was not deleted\n", accessor(token));
         }
     }
-    // An earlier token, or another invitation of its group, may have given it the key.
+    // An earlier token, or another invitation of its group, may have given the machine the gossip key.
     let lacks_key = machine.is_some_and(|machine| inventory.is_without_gossip(machine))
         && agent_tokens.iter().copied().all(is_stored)
         && inventory.of_group(node).all(|invitation| invitation.no_gossip);
@@ -289,8 +289,8 @@ fn revoke_gone(client: &Client, datacenter: &str, dry_run: bool) -> Result<Outpu
     Ok(Output::text(format!("{report}==> {done} the tokens of {} machine(s)\n", gone.len())))
 }
 
-/// The quoted names of the machines whose absence proves nothing. A group's are forgotten by the servers, and may return.
-/// One without gossip has neither node nor member while it reboots.
+/// The quoted names of the machines that may return although they are absent: group members, which the servers forget,
+/// and agents without gossip, which are neither a node nor a member while they reboot.
 fn expected_back(inventory: &Inventory) -> BTreeSet<String> {
     inventory
         .machines
@@ -300,7 +300,7 @@ fn expected_back(inventory: &Inventory) -> BTreeSet<String> {
         .collect()
 }
 
-/// Names the present nodes with several agent tokens. Nothing shows which of those is in use.
+/// A note on the present nodes that have several agent tokens. It is unknown which of the tokens is in use.
 fn repeated_enrolments(tokens: &[Value], present: &BTreeSet<String>) -> String {
     let local = tokens.iter().filter(|token| token["Local"] == true);
     let mut counts = BTreeMap::<_, usize>::new();
@@ -341,7 +341,7 @@ fn gone<'a>(
     gone
 }
 
-/// The quoted name in the unedited description of a token of this kind, in lower case.
+/// The quoted, lower-case node name in a token's description, if that has the generated form `KIND "NODE"`.
 fn described_node(token: &Value, kind: &str) -> Option<String> {
     let node = token["Description"].as_str()?.strip_prefix(kind)?.strip_prefix(' ')?;
     (node.starts_with('"') && node.ends_with('"')).then(|| node.to_lowercase())
@@ -368,7 +368,7 @@ fn remove(client: &Client, node: &str, member: Option<&Value>) -> Result<String,
     })
 }
 
-/// Node names are not case-sensitive.
+/// Whether a JSON string equals `text`, ignoring case as node names do.
 fn is(value: &Value, text: &str) -> bool {
     value.as_str().is_some_and(|value| value.to_lowercase() == text.to_lowercase())
 }
@@ -377,7 +377,7 @@ fn accessor(token: &Value) -> &str {
     token["AccessorID"].as_str().unwrap_or_default()
 }
 
-/// Whether it is a global token for nodes of other datacenters only, which may have a node of the same name.
+/// Whether a token is global and has node identities only in other datacenters, where a node may have the same name.
 fn is_foreign(token: &Value, datacenter: &str) -> bool {
     let identities = token["NodeIdentities"].as_array().map_or(&[][..], Vec::as_slice);
     let is_elsewhere = |identity: &Value| !is(&identity["Datacenter"], datacenter);

@@ -5,7 +5,7 @@ use super::folder::{Cluster, Folder, MANAGEMENT_TOKEN};
 use crate::cli::verb::CommandError;
 use serde_json::{Map, Value, json};
 
-/// Where the chart mounts it.
+/// The path at which the Helm chart mounts the Secret.
 pub(super) const MOUNT: &str = "/etc/lictor/secret";
 /// The files in `operator` with the secrets of the tokens that the chart creates.
 pub(super) const TOKENS: [&str; 2] = [CLIENT_TOKEN, "sync-token"];
@@ -13,7 +13,7 @@ const CLIENT_TOKEN: &str = "client-token";
 const FILE: &str = "secret.json";
 const SET_BY_CHART: [&str; 6] = ["addresses", "bind_addr", "bootstrap", "bootstrap_expect", "data_dir", "retry_join"];
 
-/// Writes it from the folder's other files, and returns how to apply it.
+/// Writes the Secret's manifest from the folder's other files, and returns instructions for applying it.
 pub(super) fn write(folder: &Folder, name: &str) -> Result<String, CommandError> {
     let dir = folder.model_server()?;
     let Cluster { datacenter, domain, .. } = &folder.cluster;

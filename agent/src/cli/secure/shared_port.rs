@@ -13,7 +13,7 @@ use serde_json::json;
 use std::net::Ipv4Addr;
 use std::path::Path;
 
-/// A file of its own, so that it can be installed without replacing a server's other settings.
+/// The file with the port's settings. It is separate, so that installing it keeps a server's other settings.
 pub(super) const FILE: &str = "shared-port.json";
 const NAME: &str = "shared-name";
 const NETWORK: &str = "shared-network";
@@ -23,7 +23,7 @@ const PORT: u16 = 8511;
 pub(super) struct SharedPort {
     /// The names and addresses of the load balancer. Every server's certificate lists them.
     pub(super) names: Vec<Address>,
-    /// For `monitor.allow`.
+    /// The networks that the servers may connect to for checks: the value of `monitor.allow`.
     networks: Vec<String>,
 }
 
@@ -43,7 +43,7 @@ pub(super) fn flags() -> [Arg; 2] {
 }
 
 impl SharedPort {
-    /// Applies the flags to the stored settings. Each replaces its list. Returns whether any was given.
+    /// Applies the flags to the stored settings. Each flag replaces a whole list. Returns whether any flag was given.
     pub(super) fn update(cluster: &mut Cluster, matches: &ArgMatches) -> Result<bool, CommandError> {
         let names: Option<Vec<_>> = flag_values(matches, NAME).iter().map(|name| Address::parse(name)).collect();
         let names = names.ok_or_else(|| {
