@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub(crate) const KIND: &str = "service-defaults";
-/// The keys of its `Meta` that this command sets.
+/// The keys in the `Meta` of a `service-defaults` entry that this command sets.
 pub(crate) const SETTINGS: [&str; 3] = [MINIMUM, PROBE, REPORTERS];
 const ATTEMPTS_MAX: usize = 10;
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -71,7 +71,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     )))
 }
 
-/// The client for entries. If the primary is not known, the write has the better error.
+/// Directs a client to the primary datacenter. A failed lookup is ignored: the write then gives a clearer error.
 pub(crate) fn at_primary(client: Client) -> Client {
     let primary = client.primary_datacenter().ok().flatten();
     client.with_datacenter(primary)
@@ -85,7 +85,7 @@ fn settings(matches: &ArgMatches) -> Vec<Setting<'_>> {
     [minimum, probe, reporters].into_iter().flatten().collect()
 }
 
-/// One check-and-set; `None` if another write came first.
+/// Tries once to write the settings with check-and-set. Returns `None` if another write came first.
 fn update(client: &Client, name: &str, settings: &[Setting<'_>]) -> Result<Option<Response>, ClientError> {
     let path = format!("/v1/config/{KIND}/{}", client::escape(name));
     let mut entry: Entry = client.find(&path, &[])?.unwrap_or_default();

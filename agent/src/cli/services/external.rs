@@ -31,7 +31,7 @@ pub(super) fn register(client: &Client, node: &str, service: ServiceDefinition) 
     remove_replaced_checks(client, node, &body.checks).map_err(context())
 }
 
-/// As at an agent, a registration with checks replaces those of the earlier one, which have higher numbers.
+/// Deregisters the old checks numbered beyond `checks`, so that the new set replaces the old one, as at an agent.
 fn remove_replaced_checks(client: &Client, node: &str, checks: &[CheckGiven]) -> Result<(), ClientError> {
     let Some(CheckGiven { service_id: id, .. }) = checks.first() else { return Ok(()) };
     let stored: Vec<Check> = client.get(&format!("/v1/health/node/{}", client::escape(node)), &[])?;
@@ -60,7 +60,7 @@ fn check(instance: &str, number: usize, definition: CheckDefinition) -> CheckGiv
     }
 }
 
-/// Copies the fields that the flags can set.
+/// Builds a catalog registration from the fields of `definition` that the flags can set.
 fn registration(node: &str, exists: bool, definition: ServiceDefinition) -> Registration {
     let ServiceDefinition { name, id, kind, tags, address, port, socket_path, tagged_addresses, meta, checks, .. } =
         definition;

@@ -53,7 +53,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             }
             (vec![("the flags".to_owned(), json!(definition))], String::new())
         }
-        // All of them are checked before the first is sent.
+        // All files are validated before the first service is registered.
         (false, false) => super::read(&paths)?,
     };
 
@@ -102,7 +102,7 @@ fn from_flags(matches: &ArgMatches) -> Result<ServiceDefinition, CommandError> {
         definition.tagged_addresses.insert(tag.to_owned(), AddressGiven { address: address.to_owned(), port });
     }
 
-    // The sidecar's variables describe the sidecar's own service.
+    // The environment is ignored here, since `LICTOR_SIDECAR_…` variables describe the sidecar's own service.
     let options = Flags { matches, env: |_| None }.check_options()?;
     definition.checks = options.check_definitions().map_err(CommandError::usage)?.into_iter().map(Some).collect();
     Ok(definition)
