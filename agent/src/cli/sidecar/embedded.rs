@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 
 /// The agent's flags that the help shows. The others work too.
 const SHOWN: &[&str] = &["config-dir", "config-file", "data-dir", "node", "bind", "client", "log-level"];
-/// The agent's flags that also apply without one.
+/// The agent's flags that also apply to a sidecar without an embedded agent.
 const SHARED: &[&str] = &["datacenter", "domain", "alt-domain", "partition", "log-level", "log-json"];
 
 fn agent_flags() -> Command {
@@ -35,7 +35,7 @@ pub(super) fn arguments(command: Command) -> Command {
     );
 
     let mut command = command.next_help_heading("Embedded agent").arg(invitation);
-    // The sidecar has these already.
+    // Skips the agent's flags that the sidecar already has.
     for flag in agent_flags()
         .get_arguments()
         .filter(|flag| !matches!(flag.get_id().as_str(), "partition" | "domain" | "alt-domain"))
@@ -65,14 +65,14 @@ pub(super) struct AgentConfig {
     data_dir: Option<TemporaryDir>,
 }
 
-/// The fields are dropped in this order.
+/// An embedded agent and its temporary data directory. The agent is declared first, so that it is dropped first.
 pub(super) struct Embedded {
     pub(super) agent: EmbeddedAgent,
     pub(super) data_dir: Option<TemporaryDir>,
 }
 
 impl AgentConfig {
-    /// `None` if the sidecar uses an external agent.
+    /// Reads the embedded agent's configuration; `None` if the sidecar uses an external agent.
     pub(super) fn read(flags: &Flags<'_>) -> Result<Option<Self>, CommandError> {
         let is_given = |flag: &str| flags.matches.value_source(flag) == Some(ValueSource::CommandLine);
         if !is_requested(flags) {
@@ -131,8 +131,8 @@ impl AgentConfig {
     }
 }
 
-/// What an invited sidecar has in common with its next start: its invitation, its command line and its variables. The host
-/// and its boot are included, since machines may share the directory, or start from an image with it.
+/// The key by which a restarted sidecar finds its temporary data directory: invitation, arguments and variables. The
+/// host name and boot ID are included, since machines may share the directory, or start from an image with it.
 fn purpose(invitation: &Invitation) -> String {
     let variables = std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"LICTOR_SIDECAR_"));
     let arguments = Vec::from_iter(std::env::args_os());

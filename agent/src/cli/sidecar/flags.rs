@@ -139,7 +139,7 @@ fn variable_name(flag: &str) -> String {
     format!("{VARIABLE_PREFIX}{}", flag.to_uppercase().replace('-', "_"))
 }
 
-/// The variables of this process that look like settings of the sidecar, and are none.
+/// The environment variables that begin with `LICTOR_SIDECAR_` but match no flag.
 pub(super) fn unknown_variables() -> Vec<String> {
     let own = own_arguments(Command::new("sidecar"));
     let flags = own.get_arguments().filter_map(Arg::get_long).chain(["join", "invitation"]);
@@ -198,7 +198,7 @@ impl Flags<'_> {
         }
     }
 
-    /// `upstreams`: all of them, if they are known at the start.
+    /// Parses the timeout and interval flags. `upstreams` lists all upstreams, if they are known at startup.
     pub(crate) fn timers(&self, upstreams: Option<&[UpstreamSpec]>) -> Result<Timers, CommandError> {
         let mut timers = Timers::default();
         for (flag, timer) in [
@@ -327,7 +327,7 @@ impl Flags<'_> {
         })
     }
 
-    /// Settings with nothing to do, apart from those of [`proxy_flags`].
+    /// Settings made from only the [`proxy_flags`]; all others have their defaults.
     pub(crate) fn proxy_settings(&self) -> Result<Settings, CommandError> {
         let threads = self.parsed("threads", &format!("write a number from 1 to {THREADS_MAX}"), |text| {
             text.parse::<NonZeroUsize>().ok().filter(|threads| threads.get() <= THREADS_MAX)
@@ -347,7 +347,7 @@ impl Flags<'_> {
         self.parsed("metrics", "write PORT or IP:PORT", listen_address)
     }
 
-    /// Options with only those of [`check_flags`].
+    /// Service options made from only the [`check_flags`]; all others have their defaults.
     pub(crate) fn check_options(&self) -> Result<ServiceOptions, CommandError> {
         let check_interval = self.duration("check-interval", 2)?;
         Ok(ServiceOptions { checks: self.many("check"), check_interval, ..ServiceOptions::default() })

@@ -84,7 +84,7 @@ struct AgentClient<'a> {
 
 impl Agent for AgentClient<'_> {
     async fn send(&self, request: Request) -> Result<Response, ClientError> {
-        // Unless the embedded agent has its port, another agent might respond there.
+        // While the embedded agent is not running, another agent might respond at its port.
         if let Some(agent) = self.embedded
             && !agent.is_running().await
         {

@@ -23,12 +23,12 @@ pub(super) struct TemporaryDir {
     path: PathBuf,
     has_purpose: bool,
     is_left: bool,
-    /// `None` where files cannot be locked.
+    /// The lock on the owner file; `None` where files cannot be locked.
     _lock: Option<LockedFile>,
 }
 
 impl TemporaryDir {
-    /// Without a `purpose`, the directory is always new.
+    /// Creates a directory, or takes over an abandoned one with the same `purpose`, a key that identifies the sidecar.
     pub(super) fn new(purpose: Option<String>) -> Result<Self, CommandError> {
         let parent = std::env::temp_dir();
         let has_purpose = purpose.is_some();
@@ -56,13 +56,13 @@ impl TemporaryDir {
         inherited.map_or_else(|| Self::create(parent.join(format!("{PREFIX}{id}")), &purpose), Ok)
     }
 
-    /// The directory with its purpose, if its owner has died.
+    /// Locks a directory whose owning process has died, and returns it with the digest of its purpose.
     fn claim(path: PathBuf) -> Option<(Self, Vec<u8>)> {
         let owner = is_own_directory(&path).then(|| path.join(OWNER_FILE))?;
-        // An empty file may not be locked yet.
+        // An empty owner file is skipped, since its process may be about to lock it.
         let purpose = fs::read(&owner).ok().filter(|purpose| !purpose.is_empty())?;
         let lock = LockedFile::exclusive(File::open(&owner).ok()?).ok()?;
-        // Its last owner may have removed it just now.
+        // The previous owner may have removed the directory just before the lock was taken.
         owner.exists().then(|| (Self::locked(path, Some(lock)), purpose))
     }
 
@@ -70,7 +70,7 @@ impl TemporaryDir {
         create_private_dir(&path)?;
         let file = private_file_options().write(true).create_new(true).open(path.join(OWNER_FILE))?;
         let lock = LockedFile::exclusive(file).ok();
-        // Where files cannot be locked, it stays empty, and the directory is never taken for abandoned.
+        // Where files cannot be locked, the owner file stays empty, so the directory never counts as abandoned.
         if let Some(mut file) = lock.as_deref() {
             file.write_all(purpose)?;
         }
@@ -81,7 +81,7 @@ impl TemporaryDir {
         Self { path, has_purpose: false, is_left: false, _lock: lock }
     }
 
-    /// Has no effect without a purpose, since nothing would take it over.
+    /// Keeps the directory on drop, for the next sidecar with the same purpose. Without a purpose, has no effect.
     pub(super) const fn leave_to_successor(&mut self) {
         self.is_left = self.has_purpose;
     }
