@@ -15,7 +15,7 @@ use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// A data directory has its daily backups three levels down.
+/// Maximum depth of subdirectories that are searched. A data directory has its daily backups three levels down.
 const DEPTH_MAX: usize = 4;
 
 pub(crate) fn arguments(command: Command) -> Command {
@@ -53,7 +53,7 @@ fn find(dir: &Path, depth: usize) -> Result<Vec<BackupFile>, CommandError> {
         entries.map_err(|error| CommandError::Refused(format!("cannot read {}: {}", dir.display(), cause(&error))))?;
     let mut files = Vec::new();
     for path in entries.iter().map(fs::DirEntry::path) {
-        // A mounted disk has this directory, which only root can read.
+        // A mounted disk has a `lost+found`, which only root can read.
         if path.is_dir() && depth > 0 && !path.ends_with("lost+found") {
             files.extend(find(&path, depth - 1)?);
         } else if path.extension().is_some_and(|extension| extension == "snap") {

@@ -73,7 +73,7 @@ fn target(path: PathBuf) -> Result<PathBuf, CommandError> {
     }
 }
 
-/// A regular file, with its size.
+/// Opens a regular file, and returns it with its size in bytes.
 fn regular(path: &Path) -> Result<(File, u64), CommandError> {
     let found = std::fs::metadata(path).map_err(failed("opening", path))?;
     if !found.is_file() {
@@ -159,7 +159,7 @@ pub(super) fn open(path: &Path) -> Result<Snapshot, CommandError> {
     read(File::open(path).map_err(failed("opening", path))?, path)
 }
 
-/// In Unix ms. lictor's snapshots have the time of their last write, and Consul's that of their save.
+/// A snapshot's time in Unix milliseconds: that of the last write for lictor's, and that of the save for Consul's.
 fn date_ms(backup: &Snapshot) -> Option<u64> {
     match (&backup.report, backup.store.clock()) {
         (Some(_), _) => backup.meta.id.rsplit('-').next()?.parse().ok(),

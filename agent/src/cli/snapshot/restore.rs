@@ -27,7 +27,7 @@ const TOKEN_LOST: &str = "Warning: the servers refuse your token now. Use that o
 const AGENT_TOO_OLD: &str = "Error restoring snapshot: the agent's release has neither -dry-run nor -folder, and nothing was \
                              changed; upgrade the agent";
 
-/// Each is a flag, and a parameter of the route.
+/// The boolean flags, each with its help text. Each is passed on as a query parameter of the restore request.
 const SWITCHES: [(&str, &str); 6] = [
     ("dry-run", "Only print what would return, change and go"),
     ("prune", "With -folder: also delete the keys that were added since the snapshot"),
@@ -73,7 +73,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         return Err(CommandError::usage("-without-credentials replaces everything, and cannot be limited to a folder"));
     }
 
-    // Filtered here, so that the credentials never reach a server.
+    // The credentials are removed here, so that they never reach a server.
     let backup = read(file, &path)?;
     let archive = without_credentials(&backup).map_err(failed("filtering", &path))?;
     let size = archive.len() as u64;
@@ -86,7 +86,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     Ok(output)
 }
 
-/// The archive lists neither the cluster nor its servers as its own, so their agents do not follow the new one.
+/// Rewrites a backup without its credentials and cluster identity, so that its agents do not join the new cluster.
 fn without_credentials(backup: &Snapshot) -> std::io::Result<Vec<u8>> {
     let store = backup.store.without_credentials();
     let view = View { applied: store.index(), store, ..View::default() };
@@ -126,7 +126,7 @@ fn upload(
     })
 }
 
-/// `success` is the first output of a restore that is no preview.
+/// Formats the response to a restore. The output begins with `success`, unless the restore was only a preview.
 fn describe(matches: &ArgMatches, headers: &HeaderMap, body: &[u8], success: &str, report: &Report) -> Output {
     let header = |name: &str| headers.get(name).map(|text| String::from_utf8_lossy(text.as_bytes()));
     let summary: Option<RestoreSummary> = serde_json::from_slice(body).ok();
@@ -154,7 +154,7 @@ fn describe(matches: &ArgMatches, headers: &HeaderMap, body: &[u8], success: &st
     Output { stderr, ..Output::text(stdout) }
 }
 
-/// Each begins with a space.
+/// The flags for the command that undoes a restore, each preceded by a space.
 fn undo_flags(is_whole: bool, is_beside_locks: bool, folder: Option<String>) -> String {
     let folder = folder.map(|folder| format!(" -folder={} -prune", shell_word(&folder)));
     let flags = [is_whole.then_some(" -whole"), folder.as_deref(), is_beside_locks.then_some(" -beside-locks")];

@@ -26,8 +26,8 @@ pub(super) fn blocks(paths: &[String], warnings: &mut Vec<String>) -> Result<Vec
     Ok(blocks)
 }
 
-/// Leaves out empty values and unused storage options, which Consul's sample configuration is full of. The parser has
-/// limited the depth.
+/// Appends the values below `key` with dotted keys, except empty values and disabled storage options, which fill
+/// Consul's sample configuration. The parser has limited the depth of the recursion.
 fn flatten(key: &str, value: &Value, values: &mut Vec<(String, String)>) {
     match value {
         Value::Object(fields) => {

@@ -16,7 +16,7 @@ use settings::RawSettings;
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let given = RawSettings::read(matches).map_err(CommandError::usage)?;
     let settings = Settings::new(&given).map_err(CommandError::usage)?;
-    // Not stale: that applies to the snapshot, and never to the lock.
+    // The client is never stale: `-stale` applies only to the snapshot, not to the lock.
     let options = Options::resolve(&|flag| given.text(flag), false, &environment.env)?;
     let _log = log::start(&settings.log).map_err(CommandError::refused)?;
     for warning in given.warnings.iter().chain(&options.warnings) {

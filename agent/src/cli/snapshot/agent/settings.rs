@@ -140,7 +140,7 @@ fn unexpected(text: &str, expectation: &'static str) -> ValueError {
 
 struct Value {
     text: String,
-    /// The flag, or the file and key.
+    /// Where the value was set: the flag, or the file and key.
     origin: String,
 }
 
@@ -183,7 +183,7 @@ impl RawSettings {
         Ok(given)
     }
 
-    /// Takes every valid key, and returns the first error.
+    /// Adds every valid key of the block, and returns the first error.
     fn add(&mut self, block: config_file::Block) -> Result<(), SettingsError> {
         let mut values = BTreeMap::new();
         let mut errors = Vec::new();
