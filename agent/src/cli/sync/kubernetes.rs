@@ -38,7 +38,7 @@ pub(crate) fn arguments(command: Command) -> Command {
     )
 }
 
-/// A list or a pattern would match nothing, and so remove all instances.
+/// The namespaces in `flag`. Lists and patterns are rejected: they would match nothing, and so remove all instances.
 fn namespaces(matches: &ArgMatches, flag: &str) -> Result<Vec<String>, CommandError> {
     let names = flag_values(matches, flag);
     let is_name = |name: &str| !name.is_empty() && name.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-'));

@@ -17,7 +17,7 @@ fn log_arguments() -> [Arg; 2] {
     ]
 }
 
-/// The log is written until the result is dropped.
+/// Starts logging as the flags specify. Logging stops when the result is dropped.
 fn start_log(matches: &ArgMatches) -> Result<impl Sized, CommandError> {
     let level = LogLevel::named(&required(matches, "log-level")?)
         .ok_or_else(|| CommandError::usage("-log-level must be trace, debug, info, warn or error"))?;
