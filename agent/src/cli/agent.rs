@@ -78,7 +78,7 @@ fn with_invitation(mut args: AgentArgs) -> Result<AgentArgs, CommandError> {
     Ok(args)
 }
 
-/// Reports why the agent does not start.
+/// Prints why the agent cannot start, and returns the exit code.
 pub(super) fn refuse(output: &Output) -> ExitCode {
     service_manager::report_failure(&output.stderr);
     output.print()
@@ -103,7 +103,7 @@ pub(crate) fn load(args: AgentArgs) -> Result<(Sources, Resolved), ConfigError> 
     })
 }
 
-/// As [`load`], but waits for the names that decide on its address: at boot, the name server may come later.
+/// As [`load`], but retries until the names that determine the agent's address resolve: at boot, DNS may start later.
 pub(crate) fn load_for_start(args: &AgentArgs) -> Result<(Sources, Resolved), ConfigError> {
     let args = with_environment(args.clone());
     let problems = ProblemLog::default();
@@ -132,7 +132,7 @@ fn with_environment(args: AgentArgs) -> AgentArgs {
     args
 }
 
-/// Among several private addresses, chooses the one that leads to the agent's cluster.
+/// Loads the configuration for this machine. Of several private addresses, picks the one that routes to the cluster.
 fn load_here(args: AgentArgs) -> Result<(Sources, Resolved), LoadError> {
     let host = &host::gather();
     let loaded = Sources::load(args.clone(), host);
@@ -157,7 +157,7 @@ pub(crate) fn with_watches(
     Ok(Box::new(AgentSources { sources, watches: None }))
 }
 
-/// The configuration, and the watches that it asks for.
+/// The agent's configuration sources, and the watches that they define.
 struct AgentSources {
     sources: Sources,
     /// `None` until the agent has started.
@@ -165,7 +165,7 @@ struct AgentSources {
 }
 
 impl ConfigSource for AgentSources {
-    /// Also starts and stops watches. If one of them is not valid, all stay as they are.
+    /// Reloads the configuration, and starts and stops watches to match. If a watch is invalid, no watch changes.
     fn read_again(&mut self) -> Result<(Resolved, Reloaded), Reloaded> {
         let refused = |refused| Reloaded { refused, ..Reloaded::default() };
         let mut read = self.sources.read_again(&host::gather()).map_err(|error| refused(error.texts()))?;

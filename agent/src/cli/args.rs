@@ -17,7 +17,7 @@ pub(crate) fn texts(name: &'static str, value: &'static str, help: &'static str)
     text(name, value, help).action(ArgAction::Append)
 }
 
-/// A flag that narrows a command or its result. An empty value, as from an unset variable, would lift that limit, and is refused.
+/// A flag that restricts a command. It rejects an empty value, as from an unset variable, which would lift the limit.
 pub(crate) fn selector(name: &'static str, value: &'static str, help: &'static str) -> Arg {
     text(name, value, help).value_parser(NonEmptyStringValueParser::new())
 }
@@ -44,21 +44,21 @@ pub(crate) fn operands(value: &'static str, help: &'static str) -> Arg {
     Arg::new("operands").value_name(value).help(help).action(ArgAction::Append)
 }
 
-/// `IP:PORT`, or a port on loopback. An IPv6 address needs no brackets, since Kubernetes inserts it without.
+/// Parses `IP:PORT`, or a port on loopback. IPv6 needs no brackets, since Kubernetes substitutes addresses without.
 pub(crate) fn listen_address(text: &str) -> Option<SocketAddr> {
     let (ip, port) = text.rsplit_once(':').unwrap_or(("127.0.0.1", text));
     let address = text.parse().ok().or_else(|| Some(SocketAddr::new(ip.parse().ok()?, port.parse().ok()?)));
     address.filter(|address| address.port() != 0)
 }
 
-/// A text as one word of a POSIX shell.
+/// Quotes a text as one word of a POSIX shell.
 pub(crate) fn shell_word(text: &str) -> String {
     let is_plain = text.chars().all(|c| c.is_alphanumeric() || std::path::is_separator(c) || ":._-".contains(c));
     if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
-/// The given flags that say which cluster is meant, each after a space, for a command that is printed as the next step.
-/// Secrets are not printed.
+/// The given flags that select the cluster, each preceded by a space, for use in a suggested next command. Secrets are
+/// left out.
 pub(crate) fn repeated_flags(matches: &ArgMatches) -> String {
     const NAMES: [&str; 9] = [
         "folder",

@@ -72,7 +72,7 @@ pub(crate) fn history(matches: &ArgMatches, environment: &Environment) -> Result
     Ok(Output::table(table::render(&["Time", "Status", "Output"], &rows, environment.bold)))
 }
 
-/// The command for the worst check of a service, if its name was given in place of an id.
+/// If the unknown check ID `name` is a service's name, suggests `lictor check history` for its worst check.
 fn history_of_service(client: &Client, name: &str, error: &client::ClientError) -> Option<String> {
     if !error.is_not_found() {
         return None;
@@ -86,7 +86,7 @@ fn given(matches: &ArgMatches) -> &str {
     matches.get_one::<String>("id").map(String::as_str).unwrap_or_default()
 }
 
-/// The failure of a request about a check, with the id that was probably meant.
+/// For `map_err` of a request about a check: if the ID is unknown, suggests the one that was probably meant.
 fn refused(client: &Client, id: &str) -> impl FnOnce(client::ClientError) -> CommandError {
     move |error| {
         let known = || client.get::<BTreeMap<String, Check>>("/v1/agent/checks", &[]).unwrap_or_default();

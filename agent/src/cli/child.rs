@@ -15,7 +15,7 @@ pub(crate) struct Program {
     pub(crate) words: Vec<String>,
     /// Pass the words to a shell, as one line.
     pub(crate) shell: bool,
-    /// Whether an agent runs it. The variables of the agent's service manager are then removed.
+    /// Whether an agent runs the program. The variables of the agent's service manager are then removed.
     pub(crate) in_agent: bool,
 }
 
@@ -26,7 +26,7 @@ pub(crate) enum Input {
     Pipe,
     /// This process's own input. Only programs in its process group can read from a terminal.
     Inherit,
-    /// Nothing. The program gets its own process group.
+    /// No input. The program gets its own process group.
     Null,
 }
 
@@ -41,6 +41,8 @@ impl Program {
         command
     }
 
+    /// Starts the program with these additional environment variables.
+    ///
     /// # Errors
     /// When it cannot be started; the error names the program.
     pub(crate) fn start(&self, variables: &[(&str, &str)], input: Input) -> io::Result<Process> {
@@ -94,14 +96,14 @@ impl Program {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Exit {
     pub(crate) status: ExitStatus,
-    /// Whether a signal that asks to stop arrived meanwhile.
+    /// Whether this process received a stop signal while the program ran.
     pub(crate) stop_requested: bool,
 }
 
-/// Stops a program and all that it has started with this signal, or with SIGKILL once `grace` is over.
+/// Stops a program and its descendants with the signal `first`, and with SIGKILL after `grace`.
 pub(crate) async fn stop(process: &mut Process, first: Signal, grace: Duration) -> io::Result<ExitStatus> {
     process.signal_all(first);
-    // It may be suspended.
+    // A suspended program must be resumed to handle the signal.
     process.signal_all(Signal::SIGCONT);
 
     let end = async {
@@ -114,7 +116,7 @@ pub(crate) async fn stop(process: &mut Process, first: Signal, grace: Duration) 
     process.wait().await
 }
 
-/// Begins to receive the signals that are passed on to a program. By default, SIGQUIT dumps the memory, with its token.
+/// Catches the signals that are forwarded to a program. An uncaught SIGQUIT would dump core, with the ACL token.
 pub(crate) fn signals() -> io::Result<Signals> {
     Signals::new(&[Signal::SIGINT, Signal::SIGTERM, Signal::SIGQUIT, Signal::SIGHUP, Signal::SIGUSR1, Signal::SIGUSR2])
 }

@@ -25,7 +25,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     Ok(output)
 }
 
-/// Adds the manual's spelling of each flag to the word lists of a Bash script.
+/// Adds the single-dash spelling of each flag to the word lists of a Bash completion script.
 fn with_single_dashes(script: &str) -> String {
     let flag = Regex::new(r"-(-[\w-]+)").expect("a constant");
     let lines = script.split_inclusive('\n');

@@ -24,7 +24,7 @@ pub(super) const VERBS: &[Verb] = &[
 #[serde(rename_all = "PascalCase")]
 struct EntryId {
     kind: String,
-    /// The only entry of the kind `mesh` has no such field.
+    /// The entry's name. The single entry of the kind `mesh` has none.
     #[serde(default = "mesh_name")]
     name: String,
 }
@@ -103,7 +103,7 @@ fn write(matches: &ArgMatches, environment: &Environment) -> Result<Output, Comm
     if id.kind == KIND {
         client = at_primary(client);
         let stored = client.find::<Value>(&id.path(), &[]);
-        // A token that may not read the entry may not write it, and the write has the better error.
+        // A denied read is ignored: the write is then denied too, with a clearer error.
         let stored = stored.or_else(|error| if error.is_denied() { Ok(None) } else { Err(error) });
         let stored = stored.map_err(CommandError::context(format!("Error writing config entry {id}")))?;
         notes = keep_settings(&mut json, &stored.unwrap_or_default());

@@ -6,7 +6,7 @@ use lictor_config::encoding::{EncodingError, decode};
 use std::fs::File;
 use std::io;
 
-/// Why there is no data.
+/// Why the data of an argument cannot be read.
 #[derive(Debug)]
 pub(crate) enum ReadError {
     Stdin(io::Error),
@@ -14,7 +14,7 @@ pub(crate) enum ReadError {
     Text(EncodingError),
 }
 
-/// The texts are those of Consul.
+/// The messages are the same as Consul's.
 impl std::fmt::Display for ReadError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
@@ -25,7 +25,7 @@ impl std::fmt::Display for ReadError {
     }
 }
 
-/// Reads at most `mib_max` MiB.
+/// The data that `word` gives: its own text, `@file` or `-`. Reads at most `mib_max` MiB.
 pub(crate) fn given(word: &str, mib_max: u64) -> Result<Vec<u8>, ReadError> {
     match word.strip_prefix('@') {
         Some(path) => file(path, mib_max),

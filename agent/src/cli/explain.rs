@@ -7,7 +7,7 @@ use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use lictor_base::nearest::nearest;
 
-/// Commands that users know from other tools.
+/// Commands that users know from other tools, each with its equivalent in lictor.
 const EQUIVALENTS: [(&str, &str); 11] = [
     ("kv list", "lictor kv get -keys"),
     ("kv ls", "lictor kv get -keys"),
@@ -103,12 +103,12 @@ pub(super) fn explain(root: &Command, argv: &[String], error: &clap::Error) -> O
     }
 }
 
-/// PowerShell splits `-bind=10.0.0.5` at the first dot, so the rest arrives as the first positional argument.
+/// A hint to quote a flag that PowerShell has split at its first dot, as it does with `-bind=10.0.0.5`.
 pub(super) fn quoting_hint(argv: &[String]) -> Option<String> {
     let start = argv.iter().position(|word| word == "--")?;
     let (name, value) = argv[..start].last()?.strip_prefix("--")?.split_once('=')?;
     let rest = argv.get(start + 1)?;
-    // After a value, `./x` is rather an argument of its own.
+    // After a non-empty value, a word such as `./x` is more likely a separate argument.
     let continues = value.is_empty() || rest.chars().nth(1).is_some_and(char::is_alphanumeric);
     if value.contains('.') || !rest.starts_with('.') || !continues {
         return None;

@@ -38,7 +38,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
 
     let wan = is_on(matches, "wan");
     let has_responded = matches!(response, Ok(_) | Err(ClientError::Status { .. }));
-    // No member changes such a node, although a former one may still have its name.
+    // Gossip cannot remove the node of an agent without gossip, even if a former member has the same name.
     if has_responded && !wan && nodes::is_without_gossip(&client, node) {
         let status = nodes::agent_status(&client, node).map_err(CommandError::context("Error reading the node"))?;
         if let Some(status) = status

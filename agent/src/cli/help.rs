@@ -6,7 +6,7 @@ use std::io::IsTerminal as _;
 
 const WIDTH_MAX: usize = 120;
 
-/// Every command of the first level, by task.
+/// The top-level commands, grouped by task.
 const TASKS: [(&str, &[&str]); 9] = [
     ("RUN", &["agent", "sidecar", "validate", "reload", "leave"]),
     ("REGISTER AND FIND SERVICES", &["services", "catalog", "watch", "maint", "drain", "sync"]),
@@ -40,7 +40,7 @@ pub(super) fn overview(root: &Command) -> String {
     format!("{before}{COMMANDS}{}\n{after}", groups.join("  \n"))
 }
 
-/// In a pipe, every description stays on the line of its flag, where `grep` finds it.
+/// Sets the width of the help. In a pipe it is unlimited, so that `grep` finds a description on its flag's line.
 pub(super) fn with_width(command: Command) -> Command {
     if std::io::stdout().is_terminal() || std::env::var_os("COLUMNS").is_some() {
         command.max_term_width(WIDTH_MAX)

@@ -2,7 +2,7 @@
 
 use lictor_runtime::console;
 
-/// `argv`: as `argv::normalise` returns it.
+/// Switches the console to JSON if `argv`, as returned by `argv::normalise`, has `-log-json`.
 pub(super) fn apply(argv: &[String]) {
     if is_requested(argv) {
         console::use_json();

@@ -14,7 +14,7 @@ pub(crate) fn run(_: &ArgMatches, _: &Environment) -> Result<Output, CommandErro
     Ok(Output::line(generate()?))
 }
 
-/// A key in base64.
+/// Generates a random gossip key, in base64.
 pub(super) fn generate() -> Result<String, CommandError> {
     let mut key = [0; 32];
     SystemRandom::new().fill(&mut key).map_err(|_unspecified| {

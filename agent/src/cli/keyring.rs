@@ -1,4 +1,4 @@
-//! `keyring`: the keys of gossip, which can be changed while all agents run.
+//! `keyring`: manages the gossip keys, which can be changed while all agents run.
 
 mod followers;
 
@@ -96,7 +96,7 @@ fn change(client: &Client, method: Method, key: &str) -> Result<(), ClientError>
     client.send_ok(Request::new(method, PATH).json(&GossipKey { key: key.to_owned() })).map(drop)
 }
 
-/// Each step begins with the members' keys, so it does not matter where an earlier attempt has ended.
+/// Replaces the gossip key with a new one. Each step reads the members' keys, so a failed rotation can be repeated.
 fn rotate(client: &Client) -> Result<Output, CommandError> {
     const UNFINISHED: &str =
         "The rotation is not finished, so an old key may still work. Remove the cause, and repeat it";
@@ -139,7 +139,7 @@ fn remove_unused(client: &Client) -> Result<(), ClientError> {
     installed.difference(&used).try_for_each(|key| change(client, Method::DELETE, key))
 }
 
-/// A response about all datacenters, and a warning that names those which it lacks, or nothing.
+/// Reads a route that covers all datacenters. Also returns a warning about those that did not respond, if any.
 pub(super) fn get_from_all<T: DeserializeOwned>(
     client: &Client,
     path: &str,

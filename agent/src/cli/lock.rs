@@ -21,9 +21,9 @@ use std::time::Duration;
 /// Time between SIGTERM and SIGKILL. It is shorter than the lock's delay (15 s), which starts when the session ends,
 /// and so not before the program gets SIGTERM.
 const GRACE: Duration = Duration::from_secs(5);
-/// The default retries outlast a restart of the agent. With [`GRACE`], they are still shorter than the lock's delay.
+/// Default retries of a lock's monitoring. They outlast an agent's restart, but with [`GRACE`] not the lock delay.
 const LOCK_RETRIES: u32 = 8;
-/// A semaphore has no such delay.
+/// Default retries of a semaphore's monitoring. They are fewer, since a semaphore has no lock delay.
 const SEMAPHORE_RETRIES: u32 = 3;
 
 pub(crate) fn arguments(command: Command) -> Command {
@@ -55,13 +55,12 @@ pub(crate) fn arguments(command: Command) -> Command {
     )
 }
 
-/// The options of the command line.
 struct Settings {
     prefix: String,
     limit: u32,
     name: String,
     retries: u32,
-    /// `None`: no timeout.
+    /// How long to wait for the lock; `None` waits forever.
     timeout: Option<Duration>,
     program: Program,
     input: Input,
@@ -90,7 +89,7 @@ impl Settings {
             None if limit == 1 => LOCK_RETRIES,
             None => SEMAPHORE_RETRIES,
         };
-        // Others can read the session, and the program's arguments may be secret.
+        // The default name omits the program's arguments: they may be secret, and others can read the session.
         let name = flag_value(matches, "name").unwrap_or_else(|| format!("Consul lock at '{prefix}'"));
         let timeout = ["timeout", "try"].into_iter().find_map(|name| matches.get_one::<Duration>(name)).copied();
 
@@ -150,7 +149,7 @@ async fn hold(client: &Client, settings: &Settings) -> Result<Output, CommandErr
         None => Err(CommandError::Refused("Shutdown triggered or timeout during lock acquisition".to_owned())),
     };
 
-    // The same failure may happen again.
+    // After a failure, the release is not retried, since it would probably fail in the same way.
     if outcome.is_err() {
         lock.stop_retrying();
     }
@@ -173,7 +172,7 @@ async fn hold_for(
 ) -> Result<Output, CommandError> {
     settings.log("Starting handler");
     let variables = [("CONSUL_LOCK_HELD", "true"), ("LICTOR_LOCK_SEQUENCER", sequencer)];
-    // A suspended command would lose the lock, while its program goes on.
+    // SIGTSTP is caught: a suspended command would lose the lock while its program keeps running.
     let mut suspension = Signals::new(&[Signal::SIGTSTP]).map_err(failed("Error starting handler"))?;
     let mut running = settings.program.start(&variables, settings.input).map_err(failed("Error starting handler"))?;
     if let Err(error) = running.start_watchdog(GRACE) {
@@ -198,7 +197,7 @@ async fn hold_for(
                 }
                 other => running.signal(other),
             },
-            // The terminal has also sent it to a program that reads from there.
+            // Resumes the program, which also gets the terminal's SIGTSTP if it reads from the terminal.
             _ = suspension.next() => running.signal_all(Signal::SIGCONT),
             status = running.wait() => break status.map_err(failed("Error running handler"))?,
         }
@@ -226,7 +225,7 @@ async fn stop(
     Ok(status)
 }
 
-/// `None` when the limit was exceeded.
+/// Runs a future with an optional timeout. Returns `None` if the timeout expires.
 async fn within<F: Future>(limit: Option<Duration>, future: F) -> Option<F::Output> {
     match limit {
         Some(limit) => tokio::time::timeout(limit, future).await.ok(),

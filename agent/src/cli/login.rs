@@ -1,4 +1,4 @@
-//! `login` and `logout`: a client that is known elsewhere gets a token, and gives it back.
+//! `login` and `logout`: exchange a credential of an auth method for an ACL token, and destroy that token.
 
 use super::acl::{self, Token};
 use super::args::{flag_values, required, text, texts};

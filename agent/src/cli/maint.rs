@@ -56,7 +56,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
 
     let current = || maintenance_of(&client, text("service")).map(|found| already_enabled(found, text("service")));
     let before = if enable { current()? } else { None };
-    // Also sent if there is maintenance: it may be a drain, which this replaces.
+    // The request is sent even during maintenance, since it replaces a drain.
     let output = set_maintenance(&client, enable, text("service"), text("reason"))?;
     Ok(match before {
         Some(before) if current()?.as_ref() == Some(&before) => Output::line(printable(&before)),
@@ -64,7 +64,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     })
 }
 
-/// A message if it is in maintenance already: the agent keeps the first reason, and a new one would be ignored.
+/// A message if the node or `service` is already in maintenance. The agent then keeps the first reason.
 fn already_enabled(found: Vec<Maintenance>, service: Option<&str>) -> Option<String> {
     found.into_iter().find_map(|entry| match (entry, service) {
         (Maintenance::Node { reason, .. }, None) => {
@@ -110,7 +110,7 @@ pub(crate) fn nearest_service(client: &Client, id: &str) -> Option<String> {
     by_name.or_else(|| nearest(id, services.keys().map(String::as_str))).map(str::to_owned)
 }
 
-/// What is in maintenance.
+/// A node or a service instance that is in maintenance.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all_fields = "PascalCase")]
 enum Maintenance {
@@ -127,7 +127,7 @@ enum Maintenance {
 
 struct Listing {
     found: Vec<Maintenance>,
-    /// The token may not read some of the agent's checks.
+    /// Whether ACLs have hidden some of the agent's checks.
     is_filtered: bool,
 }
 
@@ -140,17 +140,17 @@ fn list_maintenance(client: &Client) -> Result<Listing, CommandError> {
     response.and_then(read).map_err(CommandError::context("Error querying Consul agent"))
 }
 
-/// Includes the maintenance of this instance, or else of the node.
+/// Reads a list of maintenance entries that includes that of the instance `service`, or else that of the node.
 fn maintenance_of(client: &Client, service: Option<&str>) -> Result<Vec<Maintenance>, CommandError> {
     let Some(id) = service else { return Ok(list_maintenance(client)?.found) };
-    // With the instance's own token, this route does not wait for servers that are away.
+    // With the instance's own token, this route responds even while the servers are unreachable.
     let response = client.send_blocking(Request::get("/v1/agent/health/service/id/").name(id));
     let health = response.map_err(CommandError::context("Error querying Consul agent"))?.json::<HealthEntry>();
     // The write that follows reports an unknown instance or a missing permission.
     Ok(from_checks(health.into_iter().flat_map(|health| health.checks)))
 }
 
-/// The node first, then services by id.
+/// Extracts the maintenance entries from checks: the node's first, then the services' by id.
 fn from_checks(checks: impl Iterator<Item = Check>) -> Vec<Maintenance> {
     let maintenance = |check: Check| match &*check.id {
         NODE_MAINTENANCE => Some(Maintenance::Node { name: check.node, reason: check.notes }),

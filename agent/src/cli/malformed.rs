@@ -11,7 +11,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Mutex, OnceLock};
 
-/// Arguments, one a line.
+/// Parses arbitrary bytes as a command line with one argument per line.
 pub(crate) fn arguments(bytes: &[u8]) -> Verdict {
     let text = str::from_utf8(bytes).map_err(|error| error.to_string())?;
     let words = spelled_out(text.split('\n').map(str::to_owned).collect());
@@ -29,7 +29,7 @@ pub(crate) fn arguments(bytes: &[u8]) -> Verdict {
     }
 }
 
-/// Commands that show an answer, for each form that answers have.
+/// Command lines that print an agent's response: at least one for each shape of response.
 const LINES: &[&str] = &[
     "catalog datacenters",
     "catalog nodes -detailed",
@@ -47,7 +47,7 @@ const LINES: &[&str] = &[
     "operator raft list-peers",
 ];
 
-/// An answer of 200 with this body, read by each command. It counts as accepted if any command understands it.
+/// Runs each command against an agent that responds 200 with this body. Accepts the body if any command does.
 pub(crate) fn answer(bytes: &[u8]) -> Verdict {
     static AGENT: OnceLock<Agent> = OnceLock::new();
     let agent = AGENT.get_or_init(Agent::start);

@@ -1,4 +1,4 @@
-//! The whole command line as a value, for what is made from it: man pages and completions.
+//! Exports the definition of the command line, from which man pages and completions are generated.
 
 /// All commands with all their arguments.
 pub fn command() -> clap::Command {

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 /// The visible nodes whose agents have `disable_gossip`, in lower case.
 pub(super) fn without_gossip(client: &Client) -> Result<BTreeSet<String>, ClientError> {
     let (key, value) = NO_GOSSIP_META;
-    // Operators also need this while there is no leader.
+    // The read is stale, so that it also works without a leader.
     let query = [("node-meta", format!("{key}:{value}")), ("stale", String::new())];
     let nodes: Vec<rows::Node> = client.get("/v1/catalog/nodes", &query)?;
     Ok(nodes.iter().map(|node| node.name.to_lowercase()).collect())
@@ -23,7 +23,7 @@ pub(super) fn is_without_gossip(client: &Client, node: &str) -> bool {
 
 /// Whether the addressed agent has `disable_gossip`, and so lists only itself and the servers as members.
 pub(super) fn lacks_members(client: &Client) -> bool {
-    // Unlike the agent's settings, this refusal needs no permission.
+    // Such an agent refuses to list events. Unlike reading its settings, this test needs no permission.
     matches!(client.send_ok(Request::get("/v1/event/list")), Err(ClientError::Status { status: 400, .. }))
 }
 

@@ -3,7 +3,7 @@
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::io::{IsTerminal, Read};
 
-/// A progress bar, or nothing.
+/// A progress bar, which is hidden unless standard error is a terminal.
 #[derive(Clone, Debug)]
 pub(crate) struct Progress(ProgressBar);
 
@@ -12,17 +12,17 @@ const ITEMS: &str = "{prefix} {wide_bar} {pos}/{len} {eta}";
 const UNKNOWN: &str = "{prefix} {spinner} {bytes} {bytes_per_sec}";
 
 impl Progress {
-    /// For a known number of bytes.
+    /// A progress bar for a known number of bytes.
     pub(crate) fn of(what: &'static str, bytes: u64) -> Self {
         Self::new(what, Some(bytes), BYTES)
     }
 
-    /// For a known number of items.
+    /// A progress bar for a known number of items.
     pub(crate) fn counted(what: &'static str, items: usize) -> Self {
         Self::new(what, Some(items as u64), ITEMS)
     }
 
-    /// For an unknown number of bytes.
+    /// A progress indicator for an unknown number of bytes.
     pub(crate) fn unbounded(what: &'static str) -> Self {
         Self::new(what, None, UNKNOWN)
     }

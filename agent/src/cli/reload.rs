@@ -36,7 +36,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     Ok(Output { code: u8::from(response.status != 200), ..format::json(&report) })
 }
 
-/// Consul's text, and on standard error what needs a restart.
+/// The output of a reload: Consul's success message, and on standard error the settings that need a restart.
 fn summary(response: Response) -> Result<Output, ClientError> {
     // Consul sends no report.
     let Report { needs_restart, refused } = serde_json::from_slice(&response.body).unwrap_or_default();

@@ -13,7 +13,7 @@ use std::io::{self, Write as _};
 use std::net::IpAddr;
 use std::path::Path;
 
-/// A server's certificate gives access to everything.
+/// Printed with a server's certificate, which gives access to all of the cluster's data.
 const SERVER_WARNING: &str = "==> WARNING: Servers Certificates grants authority to become a
     server and access all state in the cluster including root keys
     and all ACL tokens. Do not distribute them to production hosts
@@ -110,7 +110,7 @@ pub(crate) fn cert(matches: &ArgMatches, _: &Environment) -> Result<Output, Comm
     names.extend(node.map(|node| format!("{node}.{name}")));
     names.push("localhost".to_owned());
     names.extend(flag_values(matches, "additional-dnsname"));
-    // The command line only opens connections.
+    // A `cli` certificate is never used by a listener, so it needs no IP address.
     let mut addresses = if kind == "cli" { Vec::new() } else { vec![IpAddr::from([127, 0, 0, 1])] };
     for written in flag_values(matches, "additional-ipaddress") {
         let address = written
@@ -175,14 +175,14 @@ fn free(files: [&str; 2]) -> Result<(), CommandError> {
     }
 }
 
-/// Writes a new file. One that is there stays as it is.
+/// Writes a new file, and never replaces an existing one.
 pub(super) fn create(path: &Path, mode: u32, text: &str) -> Result<(), CommandError> {
     let created = os::options_with_mode(mode).write(true).create_new(true).open(path);
     let written = created.and_then(|mut file| file.write_all(text.as_bytes()));
     written.map_err(|error| CommandError::Refused(format!("cannot write {}: {}", path.display(), cause(&error))))
 }
 
-/// Writes both files, or none.
+/// Writes a certificate and its key: both files, or none.
 fn save(created: &PemPair, certificate: &str, key: &str) -> Result<Output, CommandError> {
     create(key.as_ref(), 0o600, &created.key)?;
     create(certificate.as_ref(), 0o644, &created.certificate).inspect_err(|_| {

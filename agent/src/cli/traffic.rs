@@ -96,7 +96,7 @@ fn flow_row(flow: &WireFlow) -> Vec<String> {
     let total = rates.total();
     let share = |rate: f64, is_known| if is_known { percent(rate / total) } else { "-".to_owned() };
 
-    // The target's proxy knows only the calls that it refuses.
+    // Without a report from a caller's sidecar, only the calls that the target's proxy has refused are known.
     let is_reported = flow.sidecars > 0;
     let extent = match is_reported {
         true => "",
@@ -141,7 +141,7 @@ fn or_dash(text: &str) -> String {
     if text.is_empty() { "-" } else { text }.to_owned()
 }
 
-/// A few failures must not look like none.
+/// Formats a fraction as a percentage. A small positive one becomes `<1 %`, so that it does not look like zero.
 fn percent(share: f64) -> String {
     if share > 0.0 && share < 0.01 { "<1 %".to_owned() } else { format!("{:.0} %", share * 100.0) }
 }

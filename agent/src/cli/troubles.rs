@@ -14,7 +14,7 @@ use lictor_dispatch::dispatch::troubles::PATH;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// Maximum number of characters in a cell that pads other rows.
+/// Maximum number of characters in a trouble's title or effect, so that one long cell does not widen the table.
 const CELL_MAX: usize = 60;
 /// Maximum number of troubles in the table.
 const ROWS_MAX: usize = 200;
@@ -28,7 +28,7 @@ pub(super) async fn read(client: &Client) -> Result<Vec<WireTrouble>, ClientErro
     client.send(Request::get(PATH)).await?.success()?.json()
 }
 
-/// Whether it is the check by which the servers show that a node's agent has failed.
+/// Whether a trouble is the check by which the servers show that a node's agent has failed.
 pub(super) fn is_failed_agent(trouble: &WireTrouble) -> bool {
     trouble.kind == WireTrouble::NODE && trouble.check == "Serf Health Status"
 }
@@ -53,7 +53,7 @@ fn row(trouble: &WireTrouble) -> Vec<String> {
     ]
 }
 
-/// How many instances have the trouble and how their service is, or the services on a node.
+/// A trouble's effect: the number of affected instances and the service's health, or else the affected services.
 fn effect(trouble: &WireTrouble) -> String {
     if trouble.kind != WireTrouble::SERVICE {
         return match trouble.touches.len() + trouble.omitted {
@@ -174,7 +174,7 @@ impl Change {
         format!("{} ({id}) on {}", self.service, self.node)
     }
 
-    /// The end of maintenance says nothing about the other checks, so it is not shown as `passing`.
+    /// The new state to display. Ended maintenance is not shown as `passing`, since other checks may still fail.
     fn outcome(&self) -> &str {
         let is_maintenance = self.kind == "check" && CheckId::from(self.id.as_str()).is_maintenance();
         match self.to.as_str() {

@@ -11,7 +11,7 @@ use lictor_config::{self as config, AgentArgs, Format, Host};
 use lictor_runtime::preflight;
 use std::path::PathBuf;
 
-/// Stands in for the agent's other files, where only services and checks are validated.
+/// Minimal agent settings that are added when only service and check definitions are validated.
 const DEFINITIONS_CONTEXT: &str = r#"data_dir = "." bind_addr = "127.0.0.1""#;
 const ONLY_DEFINITIONS: &str =
     "Only definitions of services and checks were validated. An agent needs further settings, such as data_dir.\n";
@@ -69,7 +69,7 @@ fn check_definitions(mut args: AgentArgs, here: &Host, quiet: bool) -> Result<Ou
     Ok(output)
 }
 
-/// Here the machine counts too: a missing file or address is an error.
+/// Validates the configuration of the running agent `pid`. A file or address that this machine lacks is an error.
 fn check_agent(pid: u32) -> Result<(), CommandError> {
     let (_, resolved) = agent::load(arguments_of(pid)?).map_err(invalid)?;
     watches::read(&resolved).map_err(invalid)?;
@@ -94,7 +94,7 @@ fn arguments_of(pid: u32) -> Result<AgentArgs, CommandError> {
 
 fn check(args: &AgentArgs, here: &Host, quiet: bool) -> Result<Output, CommandError> {
     let stderr = warnings(args, here)?.iter().map(|warning| format!("Warning: {warning}\n")).collect();
-    // An agent starts without such an entry, which is not what the author of the file wants.
+    // An invalid bootstrap config entry is an error here, although an agent would start without the entry.
     let loaded = [&Host::any(), here].into_iter().find_map(|host| config::load(args, host).ok());
     if let Some(problem) = loaded.as_ref().and_then(|loaded| loaded.mesh_bootstrap.problems.first()) {
         return Err(invalid(problem));
@@ -102,7 +102,7 @@ fn check(args: &AgentArgs, here: &Host, quiet: bool) -> Result<Output, CommandEr
     Ok(Output { stderr, ..valid(quiet) })
 }
 
-/// Whether the route to its members can decide among several addresses.
+/// Whether the configuration names members to join, whose route can select one of several local addresses.
 fn names_members(config: &config::Resolved) -> bool {
     !config.join.names().is_empty() || config.auto_config.introduction.is_some()
 }
@@ -115,7 +115,7 @@ fn invalid(cause: impl std::fmt::Display) -> CommandError {
     CommandError::Refused(format!("Config validation failed: {cause}"))
 }
 
-/// Whether files are valid does not depend on the machine. Settings that only fail on this machine are warnings.
+/// Validates a configuration for any machine, and returns the warnings, including settings that fail only `here`.
 pub(super) fn warnings(args: &AgentArgs, here: &Host) -> Result<Vec<String>, CommandError> {
     let (resolved, local_error) = match (config::load(args, &Host::any()), config::load(args, here)) {
         // Looking the members up could run programs, so that is left to the agent.
@@ -125,7 +125,7 @@ pub(super) fn warnings(args: &AgentArgs, here: &Host) -> Result<Vec<String>, Com
             (resolved, None)
         }
         (Ok(resolved), local_result) => (resolved, local_result.err()),
-        // A template may fail for every address, and still work on this machine.
+        // An address template may fail for the placeholder host, and still work on this machine.
         (Err(_), Ok(resolved)) => (resolved, None),
         (Err(error), Err(_)) => return Err(invalid(error)),
     };

@@ -18,7 +18,7 @@ pub(crate) struct Output {
     pub(crate) stdout: Vec<u8>,
     pub(crate) stderr: String,
     pub(crate) code: u8,
-    /// The escape sequences in `stdout` are the command's own.
+    /// Whether `stdout` has the command's own escape sequences, which must reach the terminal unescaped.
     pub(crate) styled: bool,
 }
 
@@ -33,7 +33,7 @@ impl Output {
         Self { styled: true, ..Self::text(text) }
     }
 
-    /// One line.
+    /// One line on standard output.
     pub(crate) fn line(text: impl std::fmt::Display) -> Self {
         Self::text(format!("{text}\n"))
     }
@@ -137,7 +137,7 @@ pub(crate) struct Environment {
     pub(crate) bold: bool,
     /// The program was called `consul`, by a link of that name.
     pub(crate) consul: bool,
-    /// Whether ACLs have filtered a response to one of its clients.
+    /// Whether ACLs have filtered a response to any of the command's clients.
     pub(crate) saw_filtered: Arc<AtomicBool>,
 }
 
@@ -157,7 +157,7 @@ impl Environment {
     }
 }
 
-/// The signals that stop a command that runs as a service. By default, SIGQUIT dumps the memory, with its token.
+/// Catches the signals that stop a long-running command. An uncaught SIGQUIT would dump core, with the ACL token.
 pub(crate) fn stop_signals() -> Result<Signals, CommandError> {
     Signals::new(&[Signal::SIGINT, Signal::SIGTERM, Signal::SIGQUIT]).map_err(CommandError::no_signals)
 }

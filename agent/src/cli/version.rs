@@ -20,7 +20,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     })
 }
 
-/// If the program is called `consul`, tools read the second word of its output as Consul's release.
+/// The version as text. If the program is called `consul`, it begins with Consul's version, which tools parse.
 fn pretty(consul: bool, revision: &str) -> String {
     let names = if consul {
         format!("Consul v{CONSUL_LEVEL}\nlictor v{VERSION}")
@@ -35,7 +35,7 @@ fn pretty(consul: bool, revision: &str) -> String {
     )
 }
 
-/// Clients read `Version` to learn what the API supports, so it is the level of Consul.
+/// The version as JSON. `Version` is the compatible Consul version, since clients infer the API's features from it.
 fn machine(revision: &str) -> String {
     let version = json!({
         "Version": CONSUL_LEVEL, "Revision": revision, "Prerelease": "", "BuildDate": "0001-01-01T00:00:00Z",

@@ -22,7 +22,7 @@ const LISTS: [(&str, &str); 11] = [
     ("watch", "node"),
 ];
 
-/// Adds a line on standard error to the output of the command in `root`.
+/// Adds a note on standard error if ACLs may have hidden results of the command in `root`.
 pub(super) fn explain_hidden(mut output: Output, root: &ArgMatches, environment: &Environment) -> Output {
     let commands = Vec::from_iter(std::iter::successors(root.subcommand(), |(_, matches)| matches.subcommand()));
     let path = Vec::from_iter(commands.iter().map(|(name, _)| *name)).join(" ");

@@ -55,14 +55,14 @@ impl Vote {
     }
 }
 
-/// Only those of monitors.
+/// The checks of a service that monitors run, without those that hold callers' reports.
 pub(super) fn of_service(client: &Client, service: &str) -> Result<Vec<MonitoredCheck>, ClientError> {
     let mut checks: Vec<MonitoredCheck> = list(client, PATH, Some(service))?;
     checks.retain(|check| check.check_id.strip_prefix("_callers:") != Some(&check.service_id));
     Ok(checks)
 }
 
-/// The instances that fail for callers. The removed ones are listed only for a service.
+/// The instances that callers report as failing. Removed instances are included only if `service` is given.
 pub(super) fn reported(client: &Client, service: Option<&str>) -> Result<Vec<WireTrouble>, ClientError> {
     list(client, reports::PATH, service)
 }

@@ -54,9 +54,9 @@ pub(crate) fn arguments(command: Command) -> Command {
 /// How a response is converted for the program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum PayloadForm {
-    /// Unchanged.
+    /// The response unchanged.
     Whole,
-    /// Unchanged, and passed on again when ACLs begin or cease to hide rows.
+    /// The response unchanged. It is passed on again when ACLs begin or cease to hide rows.
     List,
     /// One key: the only row, or null.
     Key,
@@ -160,7 +160,7 @@ impl WatchQuery {
         self.lists_services && client.hidden_rows(response.is_filtered(), &[("service", "")]).await != HiddenRows::None
     }
 
-    /// Fails for a result that is empty because of ACLs, which would pass for a loss of all instances or keys.
+    /// Fails if ACLs have emptied the result, which would look like the loss of all instances or keys.
     async fn check_visible(&self, client: &Client, response: &Response) -> Result<(), ClientError> {
         let Some((kind, name)) = &self.subject else { return Ok(()) };
         let is_empty = response.is_missing_key() || response.body.trim_ascii() == b"[]";
@@ -170,7 +170,7 @@ impl WatchQuery {
             "service" if client.hidden_rows(response.is_filtered(), &resources).await != HiddenRows::None => {
                 format!("the service {name:?}, or its nodes")
             }
-            // A token that is denied only some of the keys has seen the deletion of the others.
+            // If the token may read some of the keys, an empty result means that those were really deleted.
             "key" if client.hidden_rows(response.is_filtered(), &resources[..1]).await == HiddenRows::All => {
                 format!("the keys under {name:?}")
             }
@@ -185,9 +185,9 @@ impl WatchQuery {
 struct WatchState {
     /// Whether ACLs hid rows of the last response.
     filtered: bool,
-    /// Whether they hid all of them.
+    /// Whether ACLs hid all rows of the last response.
     is_hidden: bool,
-    /// Whether it has warned of hidden services.
+    /// Whether the warning about hidden services has been printed.
     has_warned: bool,
     /// The last payload that was passed on.
     payload: Option<String>,
@@ -239,7 +239,7 @@ impl WatchState {
     }
 }
 
-/// A row of an indented list, indented as a value of its own.
+/// Removes one level of indentation from an element of a pretty-printed JSON list.
 fn outdented(row: &str) -> String {
     row.replace("\n    ", "\n")
 }

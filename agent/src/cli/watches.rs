@@ -74,7 +74,7 @@ enum HttpConfigError {
     Client(#[from] reqwest::Error),
 }
 
-/// Why a handler has not taken a change.
+/// Why a handler has failed to process a change.
 #[derive(Debug, thiserror::Error)]
 enum HandlerError {
     #[error("{}", cause(.0))]
@@ -103,7 +103,7 @@ pub(crate) fn read(config: &Resolved) -> Result<Vec<(Value, Watch)>, CommandErro
     numbered.collect()
 }
 
-/// The watches that run, each as it is written in the configuration.
+/// The running watches, each with its definition in the configuration.
 pub(crate) struct Watches {
     api: LocalApi,
     running: Vec<(Value, oneshot::Sender<()>)>,
@@ -184,7 +184,7 @@ impl Watch {
         Ok(Self { client, watched, handler })
     }
 
-    /// Runs until the sender is dropped. A program that runs by then is waited for.
+    /// Runs the watch on a thread until the returned sender is dropped. A running handler program may finish first.
     fn start(mut self, api: LocalApi) -> oneshot::Sender<()> {
         self.client.connect_locally(api);
         let (running, dropped) = oneshot::channel();
