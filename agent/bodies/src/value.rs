@@ -16,6 +16,7 @@ pub(crate) type Pairs = BTreeMap<String, String>;
 /// A duration that may be absent: `"10s"`, `"1h30m"`, or a number of nanoseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(transparent)]
+#[schemars(inline)]
 pub struct Span(#[schemars(with = "schema::Span")] pub GoDuration);
 
 impl Span {

@@ -74,6 +74,10 @@ fn registered(name: &str) -> String {
     format!("Registered service: {}\n", crate::cli::table::printable(name))
 }
 
+fn malformed(flag: &str, value: &str, form: &str) -> CommandError {
+    CommandError::Usage(format!("-{flag}={value}: write {form}"))
+}
+
 fn from_flags(matches: &ArgMatches) -> Result<ServiceDefinition, CommandError> {
     let given = |flag| flag_value(matches, flag).unwrap_or_default();
     let mut definition = ServiceDefinition {
@@ -87,14 +91,13 @@ fn from_flags(matches: &ArgMatches) -> Result<ServiceDefinition, CommandError> {
         ..ServiceDefinition::default()
     };
 
-    let bad = |flag: &str, value: &str, form: &str| CommandError::Usage(format!("-{flag}={value}: write {form}"));
     for pair in &flag_values(matches, "meta") {
-        let (key, value) = pair.split_once('=').ok_or_else(|| bad("meta", pair, "key=value"))?;
+        let (key, value) = pair.split_once('=').ok_or_else(|| malformed("meta", pair, "key=value"))?;
         definition.meta.insert(key.to_owned(), value.into());
     }
 
     for pair in &flag_values(matches, "tagged-address") {
-        let wrong = || bad("tagged-address", pair, "tag=address:port");
+        let wrong = || malformed("tagged-address", pair, "tag=address:port");
         let (tag, address) = pair.split_once('=').ok_or_else(wrong)?;
         let (address, port) = address.rsplit_once(':').ok_or_else(wrong)?;
         let port: u16 = port.parse().map_err(|_not_a_port| wrong())?;
