@@ -93,7 +93,7 @@ pub enum ReplicationCommand {
     },
     /// Replaces the roots, together with the intermediate that belongs to them.
     Ca {
-        /// See [`Store::merge_roots`].
+        /// The primary's roots, and those that this datacenter has used and must still trust ([`Store::merge_roots`]).
         roots: Box<Roots>,
         /// The new intermediate; `None` keeps the current one.
         intermediate: Option<Intermediate>,

@@ -24,10 +24,10 @@ use std::hash::BuildHasher as _;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// Minimum size of a question and of a record in a message: a root name and the fixed fields.
+/// Minimum size of a question (`QUESTION_MIN`) and a record (`RECORD_MIN`): a root name and the fixed fields.
 const QUESTION_MIN: usize = 5;
 const RECORD_MIN: usize = 11;
-/// The option that carries cookies, and the length of a client's (RFC 7873 §4).
+/// The option that carries cookies (`COOKIE`), and the length of a client's cookie (`CLIENT_COOKIE`; RFC 7873 §4).
 const COOKIE: u16 = 10;
 const CLIENT_COOKIE: usize = 8;
 /// The option that carries extended errors (RFC 8914 §2).
@@ -251,7 +251,7 @@ pub(crate) fn read(message: &[u8], client: impl Into<Client>, settings: &Setting
 /// How a message that is not a valid query is treated.
 #[derive(Clone, Copy)]
 pub(crate) enum Rejection {
-    /// See [`Read::Drop`].
+    /// The message gets no reply: it is not DNS, or is itself a reply.
     Drop,
     /// The message with this header gets this error.
     Error(Metadata, ResponseCode),

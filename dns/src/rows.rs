@@ -24,9 +24,9 @@ pub(crate) struct RowOrigin<'a> {
     pub(crate) requested: Option<&'a str>,
     /// The datacenter that the rows came from, if it is not the local one. After a failover, it was not the one named.
     pub(crate) provenance: Option<Provenance<'a>>,
-    /// See [`Source::is_incomplete`].
+    /// Whether the catalog may have rows that the store lacks. See [`Source::is_incomplete`].
     pub(crate) is_incomplete: bool,
-    /// See [`Source::requires_port_name`].
+    /// Whether `_PORT._tcp.NAME` selects only instances with a port, a tag or a service of that name.
     pub(crate) requires_port_name: bool,
 }
 

@@ -52,7 +52,7 @@ pub(crate) struct Slot {
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RowVersion {
-    /// See [`Source::scope_version`](crate::Source::scope_version).
+    /// The source's [version](crate::Source::scope_version) of the rows, which changes whenever they do.
     pub(crate) version: Option<u64>,
     /// The source's [clock](crate::Source::moment) just before the rows were loaded.
     pub(crate) loaded: u64,

@@ -149,7 +149,7 @@ pub struct Telemetry {
     pub filters: Vec<(String, bool)>,
     /// `filter_default`: whether names without a matching prefix are shown.
     pub filter_default: bool,
-    /// Where metrics are sent: `host:port` of a statsd, a statsite and a DogStatsD.
+    /// Where metrics are sent: `statsd`, `statsite` and `dogstatsd` are each the `host:port` of such a server.
     pub statsd: Option<String>,
     pub statsite: Option<String>,
     pub dogstatsd: Option<String>,

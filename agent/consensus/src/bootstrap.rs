@@ -113,7 +113,7 @@ pub enum Output {
 #[error("the bootstrap promise cannot be read: run the version that wrote it")]
 pub struct PromiseDecodeError;
 
-/// See the module documentation.
+/// One server's state in the protocol by which the first servers form a cluster.
 #[derive(Clone, Debug)]
 pub struct Bootstrap {
     me: Member,

@@ -79,7 +79,7 @@ impl FileDirectory {
         Self { path: directory(database).to_owned(), watermark: OnceLock::new(), boot_id: String::new() }
     }
 
-    /// See [`Directory::boot_id`].
+    /// Sets the ID of the machine's current boot, which [`Directory::boot_id`] returns.
     #[must_use]
     pub fn with_boot_id(self, boot_id: String) -> Self {
         Self { boot_id, ..self }

@@ -20,7 +20,7 @@ const READ_INDEXES_MAX: usize = 64;
 /// Maximum clock drift between two servers: one part in this many.
 const DRIFT: u32 = 50;
 
-/// See the module documentation.
+/// Tracks how long the leader may answer reads without asking a quorum.
 #[derive(Clone, Debug)]
 pub struct Lease {
     duration: Duration,

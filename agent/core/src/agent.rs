@@ -42,7 +42,7 @@ pub const LEAVE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum number of members that joined in one turn and get a log line each; more are logged as a count.
 const JOINED_LINES_MAX: usize = 64;
 
-/// See the module documentation.
+/// The state machine of an agent: it takes events and returns effects, without I/O.
 pub struct Agent {
     facts: Arc<Facts>,
     /// The configuration as last read.

@@ -1,4 +1,4 @@
-//! The conditions that the state machine finds, and when it looks for them.
+//! The conditions (problems of this agent) that the state machine finds, and when it looks for them.
 
 use lictor_base::time::Instant;
 use lictor_catalog::model::{Condition, ConditionKind};

@@ -65,7 +65,7 @@ struct PendingDrain {
     expires: Instant,
 }
 
-/// See the module documentation.
+/// This agent's services and checks, with their anti-entropy and the requests that wait for either.
 pub struct LocalRegistry {
     local: Local,
     sync: AntiEntropy,
@@ -144,7 +144,7 @@ impl LocalRegistry {
         registry
     }
 
-    /// See [`Local::set_default_deregister_after`].
+    /// Sets the `deregister_critical_service_after` of services that are registered over HTTP without one.
     pub fn set_default_deregister_after(&mut self, now: Instant, limit: Option<Duration>) {
         self.local.set_default_deregister_after(now, limit);
     }

@@ -22,8 +22,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// LAN tags: the port of a server's pool, and its address if that differs from the one on the LAN.
+/// The LAN tag with the port of a server's WAN pool.
 const PORT_TAG: &str = "wan_join_port";
+/// The LAN tag with the address of a server's WAN pool, if that differs from its address on the LAN.
 const ADDRESS_TAG: &str = "wan_addr";
 /// A LAN tag: the other datacenters that a server knows, separated by commas. Those without a live member come first.
 const DATACENTERS_TAG: &str = "wan_dcs";
@@ -54,13 +55,14 @@ fn pool_address(member: &Member) -> Option<SocketAddr> {
     Some(SocketAddr::new(address.unwrap_or_else(|| member.address.ip()), port))
 }
 
-/// See the module documentation.
+/// A server's membership in the WAN pool, the gossip among the servers of all datacenters.
 pub struct WanPool {
     gossip: Gossip,
     facts: Arc<Facts>,
     view: Arc<WanView>,
-    /// The LAN's members as of the last search for servers to join, and when the next search is due.
+    /// The LAN's members as of the last search for servers to join.
     lan: Arc<[Member]>,
+    /// When the next search for servers to join is due.
     next_join: Option<Instant>,
     remembered: Vec<Member>,
     /// When to stop joining the `remembered` servers, whose addresses may have been reused by then.
@@ -181,7 +183,7 @@ impl WanPool {
         names.join(",")
     }
 
-    /// See [`WanView::unlisted`].
+    /// The datacenters that have no server in `members`, but that another server of this datacenter knows.
     fn unlisted(&self, members: &[Member]) -> BTreeSet<String> {
         let peers = self.lan.iter().filter(|peer| peer.is_live() && peer.id != self.facts.node_id);
         let names = peers.filter_map(|peer| peer.tags.get(DATACENTERS_TAG)).flat_map(|names| names.split(','));

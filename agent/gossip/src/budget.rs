@@ -13,8 +13,9 @@ pub(super) const SHORT_LIST_ROWS: usize = 64;
 pub(super) const SHORT_LIST_BYTES: usize = SHORT_LIST_ROWS * ROW_BYTES;
 /// Typical encoded size of a member with its tags.
 pub(super) const ROW_BYTES: usize = 256;
-/// Estimated CPU time per byte to build and encode a list, and to decode and merge one.
+/// Estimated CPU time per byte to build and encode a list.
 const SENDING_COST: Duration = Duration::from_nanos(3);
+/// Estimated CPU time per byte to decode and merge a list.
 const RECEIVING_COST: Duration = Duration::from_nanos(20);
 /// Member lists may use `1 / SHARE` of one core.
 const SHARE: u32 = 4;

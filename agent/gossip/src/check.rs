@@ -15,8 +15,9 @@ const PINGS: u32 = 3;
 const PING_PERIOD: Duration = Duration::from_millis(330);
 pub(super) const CHECK_TIME: Duration = PING_PERIOD.saturating_mul(PINGS);
 const CHECKS_MAX: usize = 64;
-/// How many members each agent checks in a sweep, and the minimum number of probe periods between two sweeps.
+/// How many members each agent checks in a sweep.
 const SWEEP_MEMBERS: usize = 2;
+/// The minimum number of probe periods between two sweeps.
 const SWEEP_PERIODS: u32 = 30;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -49,7 +49,7 @@ const CLIENT_METAS_MAX: usize = 32;
 const RECONNECTS_ALONE: u32 = 6;
 /// Encoded size in bytes of [`Item::Cluster`], with its length prefix.
 const CLUSTER_ITEM_SIZE: usize = 11;
-/// Interval and number of the gossip rounds that announce a leave.
+/// The interval (`LEAVE_ROUND_INTERVAL`) and number (`LEAVE_ROUNDS`) of the gossip rounds that announce a leave.
 const LEAVE_ROUND_INTERVAL: Duration = Duration::from_millis(100);
 const LEAVE_ROUNDS: u32 = 10;
 /// Maximum number of members that receive a leave message directly. Gossip carries it to the rest.

@@ -14,7 +14,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// How many probes in a row must have been answered over TCP alone, and for how long, before UDP counts as blocked.
+/// UDP counts as blocked after `FALLBACKS_MIN` probes in a row were answered over TCP alone, for at least
+/// `FALLBACKS_DURATION_MIN`.
 const FALLBACKS_MIN: u32 = 5;
 const FALLBACKS_DURATION_MIN: Duration = Duration::from_secs(10);
 /// Other members probe an agent about once a second, so one that receives nothing for this long is unreachable.

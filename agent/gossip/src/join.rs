@@ -20,8 +20,9 @@ use std::time::Duration;
 
 const ADDRESSES_MAX: usize = 64;
 const JOINS_MAX: usize = 16;
-/// Delay between join requests while the receiver checks for conflicts, and the maximum number of such retries.
+/// Delay between join requests while the receiver checks for conflicts.
 const RETRY_DELAY: Duration = Duration::from_millis(300);
+/// Maximum number of join requests that are repeated after `RETRY_DELAY`.
 const RETRIES_MAX: u32 = 20;
 /// How long the result of a conflict check is valid.
 const CHECK_RESULT_TTL: Duration = Duration::from_secs(3);
@@ -43,7 +44,7 @@ pub(super) struct PendingJoin {
     reported_conflicts: Vec<SocketAddr>,
     /// Addresses that have offered to send their long member list on request.
     offers: Vec<(SocketAddr, Deferral)>,
-    /// The address whose member list was requested, and when that was.
+    /// The address whose member list was requested (`source`), and the time of that request (`since`).
     source: Option<SocketAddr>,
     since: Instant,
 }

@@ -11,8 +11,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Time that gossip gets to deliver metadata, and the minimum time before a member is asked for it again.
+/// Time that gossip gets to deliver a member's metadata before the member is asked.
 const FIRST_DELAY: Duration = Duration::from_millis(500);
+/// Minimum time before a member is asked for its metadata again.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Cost ratio: fetching the whole member list costs about as much as one single request per this many members.
 const LIST_COST_RATIO: usize = 128;
@@ -24,8 +25,9 @@ const REQUESTS_MAX: usize = 64;
 pub(super) struct MissingMetas {
     /// The live members without current metadata, and when each may be asked.
     due: BTreeMap<Uuid, Instant>,
-    /// When the next round of requests is scheduled, and the earliest time for it.
+    /// When the next round of metadata requests is scheduled; `None` if none is.
     next_round: Option<Instant>,
+    /// No round of requests is scheduled before this time.
     paused_until: Instant,
 }
 

@@ -14,8 +14,9 @@ use uuid::Uuid;
 type Vector = [f64; DIMENSIONS];
 
 const ERROR_MAX: f64 = 1.5;
-/// How far one measurement moves the estimated error, and the coordinate (the paper's c_e and c_c).
+/// How far one measurement moves the estimated error (the paper's c_e).
 const ERROR_GAIN: f64 = 0.25;
+/// How far one measurement moves the coordinate (the paper's c_c).
 const COORDINATE_GAIN: f64 = 0.25;
 const HEIGHT_MIN: f64 = 10e-6;
 const ADJUSTMENTS: usize = 20;

@@ -120,7 +120,7 @@ pub struct PushPull {
     pub(crate) label: String,
     pub(crate) from: Identity,
     pub rows: Vec<Row>,
-    /// The Lamport clock of events, and the events in its window.
+    /// The Lamport clock of events (`event_clock`), and the events in its window (`events`).
     pub(crate) event_clock: u64,
     pub(crate) events: Vec<UserEvent>,
     /// Whether the rows of all other members are added when the message is encoded.
@@ -177,7 +177,7 @@ pub(crate) enum JoinStep {
 /// An offer to send the member list later, appended to a [`Response::Wait`] for an acceptable join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Deferral {
-    /// The sender, and the length of its list.
+    /// The sender (`member`), and the length of its list (`rows`).
     pub(crate) member: Uuid,
     pub(crate) rows: usize,
     /// How long until the sender expects to have time to send the list.

@@ -198,7 +198,7 @@ pub struct AntiEntropy {
     /// Whether `remote` is known to be missing or wrong, so that writes may have to wait for the next read.
     needs_read: bool,
     failures: FailureLog,
-    /// The node's coordinate, and when it is next compared with the catalog's.
+    /// The node's `coordinate`, and when it is next compared with the catalog's (`next_coordinate_sync`).
     coordinate: Option<Coordinate>,
     next_coordinate_sync: Option<Instant>,
     last_ticket: u64,

@@ -1,4 +1,4 @@
-//! Finds the instances of a permissive service that have no proxy, and are therefore called directly.
+//! Finds the instances of a service with permissive mutual TLS that have no proxy, and are therefore called directly.
 //!
 //! An instance and its proxy reach the catalog in separate writes, and their two lists arrive in any order. So an instance that
 //! seems to have no proxy is only a *candidate*, until new reads of both lists confirm it. A proxy that appears ends the direct

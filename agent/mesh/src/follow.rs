@@ -53,7 +53,7 @@ struct SnapshotWatcher<F, W> {
     open: F,
     watches: HashMap<Resource, Pin<Box<stream::Fuse<W>>>>,
     data: HashMap<Resource, Data>,
-    /// The last snapshot and the last error that were reported.
+    /// The last snapshot (`snapshot`) and the last error (`incomplete`) that were reported.
     snapshot: Option<Snapshot>,
     incomplete: Option<SnapshotError>,
     /// Whether data has changed since the last assembly.

@@ -6,7 +6,8 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::parse_x509_certificate;
 use yasna::Tag;
 
-/// The first bytes of the fields `[0] permittedSubtrees` and `[1] excludedSubtrees`, and of a URI among general names.
+/// The first bytes of `[0] permittedSubtrees` (`PERMITTED`), `[1] excludedSubtrees` (`EXCLUDED`), and a URI among
+/// general names (`URI`).
 const PERMITTED: u8 = 0xa0;
 const EXCLUDED: u8 = 0xa1;
 const URI: u8 = 0x86;

@@ -14,7 +14,8 @@ use std::collections::VecDeque;
 pub(super) const MESSAGE: u64 = 30_000;
 /// The CPU time of a TLS handshake, in ns, as measured.
 const HANDSHAKE: u64 = 1_900_000;
-/// The measured CPU time for each member in a gossip list that is built or merged, in ns; and its size in bytes.
+/// For each member in a gossip list: the measured ns of CPU to build or merge it (`MEMBER`), and its bytes
+/// (`MEMBER_SIZE`).
 pub(super) const MEMBER: u64 = 1_300;
 const MEMBER_SIZE: u64 = 240;
 /// The CPU time per second for a connection's timers and pings, in ns. An idle agent was measured at a third of it.

@@ -35,7 +35,7 @@ use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 use uuid::Uuid;
 
-/// The ports of gossip and of the internal RPC, the same on all nodes.
+/// The ports of gossip (`GOSSIP_PORT`) and of the internal RPC (`RPC_PORT`), the same on all nodes.
 pub(super) const GOSSIP_PORT: u16 = 8301;
 pub(super) const RPC_PORT: u16 = 8300;
 pub(super) const WAN_PORT: u16 = 8302;

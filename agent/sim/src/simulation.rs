@@ -19,7 +19,7 @@ use lictor_gossip::{Member, MemberStatus};
 use std::collections::BTreeMap;
 
 const KEYS: u64 = 12;
-/// Longest and shortest duration of the recovery phase, in ns. It ends when the cluster has converged.
+/// The recovery phase lasts from `RECOVERY_MIN` to `RECOVERY_MAX` ns. It ends when the cluster has converged.
 const RECOVERY_MAX: u64 = 180 * SECOND;
 const RECOVERY_MIN: u64 = 35 * SECOND;
 /// Maximum time until a node that a fault has stopped is restarted, in ns.

@@ -1,4 +1,4 @@
-//! Turns a snapshot into resources. The modules beside this one add the parts.
+//! Turns a snapshot (all that one proxy needs) into Envoy's resources. The modules beside this one build each kind.
 
 use crate::overrides;
 use crate::proto::core::Percent;

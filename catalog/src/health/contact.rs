@@ -8,7 +8,7 @@ use crate::model::{Check, CheckDefinition};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// Placeholders for the first value of `EXTRA_HEADER`: for a check without a definition, and one without extra fields.
+/// The first value of `EXTRA_HEADER` for a check without a definition (`NO_DEFINITION`) or extra fields (`NO_EXTRA`).
 const NO_DEFINITION: &str = "null";
 const NO_EXTRA: &str = "{}";
 

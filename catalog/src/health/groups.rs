@@ -1,4 +1,4 @@
-//! Finds the targets that a change of the catalog may affect, so that the leader need not read the others again.
+//! Finds the targets (what monitors and callers vote on) that a change may affect, so that the leader reads only those.
 
 use super::{Target, TargetBasis};
 use crate::shared_node::{SHARED_NODE, is_shared_node};

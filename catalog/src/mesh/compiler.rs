@@ -222,7 +222,7 @@ impl<'a> Compiler<'a> {
             let (name, subset) = route.destination.as_ref().map_or(("", ""), |to| (&to.service, &to.service_subset));
             let next_node = self.destination(or(name, service), subset)?;
             if self.detail == Detail::Outline {
-                // An outline needs no routes, and each would hold a copy of its destination's name.
+                // `Outline` only validates, so save memory: each route holds a copy of its destination's name.
                 routes.clear();
             }
             routes.push(ChainRoute { definition: self.copy(Some(route))?, next_node });

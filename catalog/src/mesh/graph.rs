@@ -16,8 +16,9 @@ const CHAIN_KINDS: [Kind; 4] =
 
 /// Fixed `Budget` cost of following one reference between entries, in addition to the length of the referrer's name.
 const REFERENCE_COST: usize = 128;
-/// Estimates for [`work`](crate::Applied::work): µs per node or target of a chain, and intention sources per µs.
+/// For [`work`](crate::Applied::work): the estimated µs per node or target of a chain.
 const CHAIN_STEP_WORK: usize = 8;
+/// For `Applied::work`: the estimated number of intention sources per µs.
 const SOURCES_PER_WORK: usize = 16;
 
 impl ConfigEntries {

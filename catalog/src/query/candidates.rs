@@ -33,12 +33,12 @@ impl<'a> Candidate<'a> {
         self.checks[0].iter().chain(self.checks[1]).filter(|check| check.status != Status::Passing)
     }
 
-    /// As [`Instance::status`].
+    /// The worst status among the checks of the instance and its node.
     pub fn status(&self) -> Status {
         self.failing_checks().map(|check| check.status).max().unwrap_or(Status::Passing)
     }
 
-    /// As [`Instance::is_retained`].
+    /// Whether the instance fails, but stays in discovery because too few of its service's instances pass.
     pub const fn is_retained(&self) -> bool {
         self.is_retained
     }

@@ -1,4 +1,4 @@
-//! The troubles of whole services: those that are down, and those without instances.
+//! The current problems (troubles) of whole services: those that are down, and those without instances.
 
 use super::dependencies::attribute;
 use super::standing::since_ms;

@@ -1,4 +1,4 @@
-//! The conditions that agents have reported about themselves.
+//! The problems (conditions) that agents have reported about themselves.
 
 use super::apply::Change;
 use super::{Refusal, Store, Watch};

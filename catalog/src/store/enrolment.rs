@@ -20,8 +20,7 @@ pub struct Enrolments {
     digests: OrdMap<Digest, Uuid>,
     /// The machines, by folded node name.
     pub(crate) machines: OrdMap<Arc<str>, Arc<Machine>>,
-    /// The machines that are not revoked: by their agent token's accessor, and by invitation in the order of their
-    /// enrolment.
+    /// Unrevoked machines, by agent token (`by_accessor`), and by invitation in enrolment order (`by_invitation`).
     by_accessor: OrdMap<Uuid, Arc<Machine>>,
     by_invitation: OrdMap<Uuid, OrdMap<Index, Arc<Machine>>>,
     /// The index of the last change, or 0 without rows, so that a backup's header shows whether it has any.

@@ -1,4 +1,5 @@
-//! Updates the retention table at the end of each entry, at the cost of the instances that the entry has changed.
+//! Updates the retention table, which decides which failing instances stay in discovery, at the end of each log entry.
+//! The cost depends only on the instances that the entry has changed.
 //!
 //! An instance's state comes from the typed result in its failing checks, which its agent
 //! (`agent/local/src/contact.rs`) or a verdict of monitors records.

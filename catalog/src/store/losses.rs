@@ -31,7 +31,8 @@ pub(crate) enum Outage {
 pub(crate) struct Misses {
     /// The look-ups that keep finding no healthy instance, as keys of dependencies.
     pub(crate) lookups: Vec<[Arc<str>; 3]>,
-    /// The log times of the last failed look-up's report, and of the leader's last outage and recovery records.
+    /// Log times of the last failed look-up's report (`reported_ms`), and of the leader's last records of an outage
+    /// (`outage_ms`) and a recovery (`recovery_ms`).
     reported_ms: Option<u64>,
     outage_ms: Option<u64>,
     recovery_ms: Option<u64>,
@@ -243,7 +244,8 @@ impl Store {
         times
     }
 
-    /// The expired failed look-ups. Removing them wakes blocking queries. Earlier releases keep them for a day.
+    /// The keys of the misses (look-ups that found no healthy instance) that have expired. The caller removes them,
+    /// which wakes blocking queries. Empty below `ENROLMENT_LEVEL`, since earlier releases keep misses for a day.
     pub(super) fn removable_misses(&self) -> Vec<Key<3>> {
         if self.feature_level < ENROLMENT_LEVEL {
             return Vec::new();

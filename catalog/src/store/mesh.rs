@@ -30,7 +30,7 @@ pub(crate) struct Mesh {
     pub(crate) assigned: u64,
     /// `None` until the CA is configured at the mesh's feature level.
     pub(crate) rotation: Option<Arc<Rotation>>,
-    /// See [`Store::ca_provider`].
+    /// The settings of the external provider that holds the root's key, with their credentials, in JSON.
     pub(crate) provider: Option<Arc<Secret>>,
     /// The index at which `provider` was set; 0 without a provider.
     pub(crate) provider_index: Index,

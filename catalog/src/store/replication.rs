@@ -1,4 +1,4 @@
-//! A secondary's copy of the shared rows, and its intermediate CA.
+//! A secondary datacenter's copy of the primary's ACLs, config entries and CA roots, and its intermediate CA.
 
 use super::apply::Change;
 use super::{Outcome, Store};

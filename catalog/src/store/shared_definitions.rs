@@ -1,4 +1,5 @@
-//! Applies registrations to the shared node as an agent would, and removes the dead instances that they replace.
+//! Applies registrations to the shared node, the synthetic node for applications without an agent, by an agent's rules.
+//! Also removes the dead instances that a new registration replaces.
 //!
 //! Catalog rows can change after a registration, so a separate table records what each application last registered.
 

@@ -1,4 +1,4 @@
-//! Applies the commands of the [shared node](crate::shared_node), and finds what has changed on it.
+//! Applies the commands for the synthetic node of applications without an agent, and finds what has changed on it.
 //!
 //! All applications share the node's IDs. Conflicts are decided here, in the order of the log, so that two requests which
 //! were authorized at the same time cannot replace each other's rows.

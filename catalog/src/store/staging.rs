@@ -238,7 +238,8 @@ impl Store {
         }
     }
 
-    /// Marks a restore, so that every reader starts again. Later changes of this entry get an index above all rows.
+    /// Records the restore `id`, so that every reader reads all rows again. Raises `change.index` above the indexes of
+    /// all rows, for the rest of this log entry. `former_lift` is the value of `self.lift` before the restore.
     fn begin_history(&mut self, id: u64, former_lift: u64, change: &mut Change) {
         self.restored = Some(id);
         if self.feature_level >= RESTORE_INDEX_LEVEL {

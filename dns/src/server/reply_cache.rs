@@ -53,7 +53,7 @@ struct Replies {
 }
 
 impl ReplyCache {
-    /// As [`message::respond`].
+    /// Responds to `message` as [`message::respond`] does, but reuses a cached reply if possible.
     pub(crate) fn respond<S: Source>(
         &mut self,
         message: &[u8],

@@ -20,7 +20,7 @@ use std::time::Duration;
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
-/// Maximum number of cached replies, and of records in each of them.
+/// Maximum number of cached replies (`CACHE_MAX`), and of records in each of them (`RECORDS_MAX`).
 const CACHE_MAX: usize = 4096;
 const RECORDS_MAX: usize = 16;
 /// Maximum size of a cached reply in bytes.

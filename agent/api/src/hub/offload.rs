@@ -1,4 +1,4 @@
-//! The hub's side of large evaluations: which run next, and who gets their results.
+//! Schedules the blocking queries that are too large for the hub's thread, and passes their results to the waiters.
 
 use super::evaluation::{BULK, Evaluated, Evaluation, Lane, Outcome};
 use super::{Found, Full, Group, Hub, WAITERS_MAX, WaitId, estimate_indexed_size};

@@ -1,4 +1,4 @@
-//! The messages between a monitor and the leader. Votes never enter the log.
+//! The messages between the leader and a monitor, an agent that checks other nodes. Its results never enter the log.
 
 use super::request::Request;
 use bytes::Bytes;

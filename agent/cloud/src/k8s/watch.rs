@@ -24,7 +24,7 @@ const WATCH_TIME: Duration = Duration::from_secs(45);
 const WATCH_TIMEOUT: Duration = Duration::from_secs(55);
 /// How often the collection is listed again. After a restore of etcd, a watch from a later version gets no events.
 const LIST_INTERVAL: Duration = Duration::from_secs(300);
-/// The least time between the starts of two lists, and of two watches.
+/// The least time between the starts of two lists (`LIST_DELAY`) and of two watches (`WATCH_DELAY`).
 const LIST_DELAY: Duration = Duration::from_secs(3);
 const WATCH_DELAY: Duration = Duration::from_millis(500);
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 /// First byte of every record in the log store. Raft's begin with 1, so neither engine reads those of the other.
 const FORMAT: u8 = 2;
-/// Upper limits for received ballots and for all other received numbers, so that incrementing them cannot overflow.
+/// Upper limits for received ballots (`BALLOT_MAX`) and other numbers (`NUMBER_MAX`), so increments cannot overflow.
 pub(super) const BALLOT_MAX: Ballot = Ballot::MAX - MEMBERS_MAX as Ballot;
 const NUMBER_MAX: u64 = (usize::MAX >> 1) as u64;
 /// Memory that an entry is assumed to take beside its command, in bytes.

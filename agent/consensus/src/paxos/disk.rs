@@ -31,8 +31,9 @@ pub(super) struct Disk {
     /// Set by each tick. A change of only the decided index is written once per tick: peers repeat it if it is lost.
     pub(super) decided_is_due: bool,
     queued: VecDeque<Queued>,
-    /// Total size of the entries in `queued`, and the number of its batches that install a snapshot.
+    /// The total size of the entries in `queued`.
     bytes: usize,
+    /// The number of batches in `queued` that install a snapshot.
     installs: usize,
     /// Number of ticks for which the first of `queued` has been waited for.
     stalled: u64,
@@ -84,7 +85,7 @@ impl Disk {
         self.held.iter().any(|(_, to, _)| *to == peer)
     }
 
-    /// See [`Engine::stored`](crate::Engine::stored).
+    /// Records that all batches up to `batch` are written. Returns the messages that waited for that.
     pub(super) fn stored(&mut self, batch: Batch) -> Vec<(Peer, Envelope)> {
         for done in self.queued.drain(..self.queued.partition_point(|queued| queued.batch <= batch)) {
             self.durable = done.content;

@@ -37,7 +37,7 @@ pub(super) struct Learner {
 #[derive(Clone, Copy, Debug)]
 struct Source {
     peer: Peer,
-    /// The tick, and `Learner::steps`, when the peer last showed that this server lacks entries.
+    /// The tick (`at`) and `Learner::steps` (`steps`) when the peer last showed that this server lacks entries.
     at: u64,
     steps: u64,
     /// The tick at which the peer was chosen, or last responded to a probe.

@@ -78,8 +78,9 @@ pub struct Paxos {
     disk: Disk,
     /// The last snapshot; at index 0 on a server that waits to be added.
     snapshot: SnapshotHandle,
-    /// The configuration after the last decided stop sign, and the index up to which the log was searched for those.
+    /// The configuration after the last decided stop sign.
     configuration: Configuration,
+    /// The index up to which the log was searched for stop signs.
     scanned: u64,
     /// The `omnipaxos` instance. `None` on a non-voter, and on a sole voter, which that crate does not support.
     instance: Option<Instance>,

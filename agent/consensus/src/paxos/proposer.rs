@@ -19,7 +19,7 @@ pub(super) struct Proposer {
     /// Whether a majority has promised this proposer's ballot, and it has proposed an entry of its own.
     leads: bool,
     followers: BTreeMap<Peer, Follower>,
-    /// The number of the last heartbeat, and the tick at which the next one is due.
+    /// The number of the last heartbeat (`round`), and the tick at which the next one is due (`heartbeat_due`).
     round: u64,
     heartbeat_due: u64,
     reads: VecDeque<PendingRead>,
@@ -32,7 +32,7 @@ pub(super) struct Proposer {
 struct Follower {
     /// The tick of the member's last response.
     last_contact: u64,
-    /// The last heartbeat that the member has confirmed, and the last entry it has accepted, in this configuration.
+    /// The member's last confirmed heartbeat (`round`) and last accepted entry (`accepted`) in this configuration.
     round: u64,
     accepted: u64,
     /// The index that the member's log is known to reach, by accepting or by learning.
@@ -283,7 +283,7 @@ impl Paxos {
         }
     }
 
-    /// See [`Status::progress`](crate::Status::progress).
+    /// How far each peer's log is known to reach. Empty unless this server leads.
     pub(super) fn progress(&self) -> BTreeMap<Peer, Index> {
         let Some(proposer) = self.proposer.as_ref().filter(|proposer| proposer.leads) else { return BTreeMap::new() };
         let others = proposer.followers.iter().map(|(peer, follower)| (*peer, Index(follower.matched)));

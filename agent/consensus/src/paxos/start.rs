@@ -7,7 +7,7 @@ use crate::store::Recovered;
 use crate::trailing::Trailing;
 use crate::{Batch, Config, Members, Ready, RecoverError, Snapshot};
 
-/// See [`Algorithm::bootstrap`](crate::Algorithm::bootstrap).
+/// The snapshot, at index 1, from which the first servers of a new Paxos cluster start.
 pub(crate) fn bootstrap(members: &Members) -> Snapshot {
     let configuration = Configuration { since: 1, ballot: 1, members: members.sorted() };
     SnapshotHandle { index: 1, ballot: 1, configuration }.snapshot()

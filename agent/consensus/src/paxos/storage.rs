@@ -18,7 +18,7 @@ impl omnipaxos::storage::Entry for Entry {
 #[derive(Clone)]
 pub(super) struct LogAdapter {
     log: Arc<Mutex<Log>>,
-    /// The promised and accepted ballots as `omnipaxos` types. They are read once, when an instance starts.
+    /// The ballots `promised` and `accepted` as `omnipaxos` types. They are read once, when an instance starts.
     promised: Ballot,
     accepted: Ballot,
 }

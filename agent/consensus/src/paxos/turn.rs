@@ -73,7 +73,7 @@ impl Paxos {
         self.snapshot = handle;
     }
 
-    /// See [`Engine::compact`](crate::Engine::compact).
+    /// Begins to compact the log up to the applied entry `index`, for [`Engine::compact`](crate::Engine::compact).
     pub(super) fn take_snapshot(&mut self, index: u64) {
         if index <= self.snapshot.index || !(self.configuration.since..=self.applied).contains(&index) {
             return;

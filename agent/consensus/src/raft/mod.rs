@@ -31,8 +31,9 @@ pub struct Raft {
     pub node: RawNode<MemoryStorage>,
     rng: Rng,
     config: Config,
-    /// The current election timeout in ticks, and the role and the term for which it was chosen.
+    /// The current election timeout in ticks.
     timeout: usize,
+    /// The role and the term for which `timeout` was chosen.
     timeout_chosen_for: (StateRole, u64),
     /// Ticks for which vote requests are dropped after a restart, since a leader's lease may rest on this server.
     vote_ban_ticks: u64,

@@ -18,7 +18,7 @@ const APPENDS_MAX: usize = 64;
 /// Maximum size of the proposals that are not committed yet.
 const UNCOMMITTED_BYTES_MAX: u64 = 64 << 20;
 
-/// See [`Algorithm::bootstrap`](crate::Algorithm::bootstrap).
+/// The snapshot, at index 1, from which the first servers of a new Raft cluster start.
 pub fn bootstrap(members: &Members) -> Snapshot {
     initial_snapshot(members, Index(1), 1)
 }

@@ -42,7 +42,7 @@ pub trait Directory: Send {
 /// How a store uses segments.
 pub struct SegmentOptions {
     pub directory: Box<dyn Directory>,
-    /// See [`SEGMENT_BYTES`].
+    /// The size in bytes from which a segment is followed by the next one. See [`SEGMENT_BYTES`].
     pub segment_bytes: u64,
     /// Whether a store of format 1 follows [`Write::UseSegments`](crate::Write::UseSegments).
     pub migrate: bool,

@@ -88,7 +88,7 @@ pub struct LogStore {
     pub(super) segments: Option<Segments>,
     pub(super) migration_is_due: bool,
     pub(super) has_failed: bool,
-    /// See [`Self::discarded_bytes`].
+    /// The size in bytes of the incomplete write that was cut off the last segment at opening.
     pub(super) discarded: usize,
     pub(super) integrity: Integrity,
 }

@@ -29,8 +29,9 @@ pub(super) struct Replayed {
     discarded: usize,
     /// Whether the discarded write is a whole provisional frame, or a frame with a sector that was never written.
     is_interrupted: bool,
-    /// Length in bytes of the last segment's file, and the minimum length that the last checkpoint recorded for it.
+    /// The length in bytes of the last segment's file.
     file_length: u64,
+    /// The minimum length of that file, as the last checkpoint recorded it.
     reserved: u64,
     /// The last vote after the checkpoint.
     pub(super) vote: Option<Bytes>,

@@ -12,7 +12,7 @@ use std::io;
 pub(super) struct Watermark {
     #[serde(with = "postcard::fixint::le")]
     pub(super) segment: u64,
-    /// The offsets at which the frame begins and ends.
+    /// The offsets at which the frame begins (`start`) and ends (`end`).
     #[serde(with = "postcard::fixint::le")]
     pub(super) start: u64,
     #[serde(with = "postcard::fixint::le")]

@@ -24,7 +24,7 @@ pub(super) struct LatenessMonitor {
     /// The CPU time that the state machine has used since the last tick.
     work: Duration,
     period: Option<Period>,
-    /// Which recent periods were stalled, and which late: one bit for each, the newest in the lowest bit.
+    /// Which recent periods were `stalled` and which `late`: one bit for each, the newest in the lowest bit.
     stalled: u16,
     late: u16,
     is_starved: bool,

@@ -85,7 +85,7 @@ pub enum DivergenceError {
     Outvoted,
 }
 
-/// See the module documentation.
+/// This server's copy of the catalog, with the consensus engine that feeds it and the requests that wait.
 pub struct Replica {
     engine: Box<dyn Engine + Send>,
     lease: Lease,
@@ -306,7 +306,7 @@ impl Replica {
         Some((self.divergence.take()?, self.engine.status().epoch))
     }
 
-    /// See [`Engine::fingerprint`]; `None` unless the entry is committed.
+    /// A checksum of the log entry at `index`, for comparison between servers; `None` unless the entry is committed.
     pub(super) fn fingerprint(&self, index: Index) -> Option<u32> {
         if index <= self.status.committed { self.engine.fingerprint(index) } else { None }
     }
@@ -417,7 +417,7 @@ impl Replica {
         }
     }
 
-    /// See [`Engine::claim`]; returned with the state that its commands apply to.
+    /// For recovery from a lost quorum: this server's log, treated as agreed, and the state that its commands apply to.
     pub(crate) fn claim(&self, members: &Members) -> Option<(Claim, Store)> {
         Some((self.engine.claim(members)?, self.store.clone()))
     }

@@ -146,7 +146,7 @@ struct BootstrapWait {
     is_logged: bool,
 }
 
-/// See the module documentation.
+/// The state that only a server has: its replica, its way into a cluster, and its work as the leader.
 pub struct Role {
     config: RoleConfig,
     engine: EngineId,

@@ -29,7 +29,7 @@ use std::time::Duration;
 
 /// How long a round of the event loop should take.
 const ROUND_TIME: Duration = Duration::from_millis(10);
-/// The bounds of the number of requests that may start in one round, and the number for the first round.
+/// How many requests may start in one round: `STARTS_MIN` to `STARTS_MAX`, and `STARTS_INITIAL` in the first round.
 const STARTS_MIN: usize = 8;
 const STARTS_MAX: usize = 512;
 const STARTS_INITIAL: usize = 64;

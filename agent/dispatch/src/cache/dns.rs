@@ -71,7 +71,7 @@ impl Origin {
 }
 
 impl DnsRows {
-    /// See [`lictor_dns::Source::unfiltered`].
+    /// The store before ACL filtering, and the permissions to filter it by; `None` if no restriction applies.
     pub fn unfiltered(&self) -> Option<(&Store, &dyn Authorizer)> {
         Some((self.origin.store(), &self.restriction.as_ref()?.permissions))
     }
@@ -81,7 +81,7 @@ impl DnsRows {
         if self.is_stale() { None } else { Some(self.version? ^ self.token_hash()) }
     }
 
-    /// See [`lictor_dns::Source::scope_version`].
+    /// A version that changes whenever the rows of `scope` do. It may stay the same while other rows change.
     pub fn scope_version(&self, scope: &Scope) -> Option<u64> {
         let version = self.fresh_version()?;
         let Origin::Replica(view) = &self.origin else { return Some(version) };
@@ -97,7 +97,7 @@ impl DnsRows {
         self.age >= STALE
     }
 
-    /// See [`lictor_dns::Source::is_incomplete`].
+    /// Whether the catalog may have rows of the scope that these rows lack.
     pub const fn is_incomplete(&self) -> bool {
         self.is_incomplete
     }

@@ -1,4 +1,4 @@
-//! How a client agent gets a view: from its cache, or from the first server whose state is fresh enough.
+//! How a client agent gets a view (a partial store): from its cache, or from the first server that is fresh enough.
 
 use super::missing::{self, Admission};
 use super::outage::with_own_rows;

@@ -66,7 +66,7 @@ pub(super) fn permissions<H: Host>(host: &H, entries: &Entries) -> Permissions {
     }
 }
 
-/// See [`Store::with_own_rows`].
+/// Overlays the cached `store` with this agent's own registrations in `scope`; `None` if it has none there.
 pub(super) fn with_own_rows<H: Host>(
     host: &H,
     store: &Store,

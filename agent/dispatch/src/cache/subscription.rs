@@ -1,5 +1,6 @@
-//! Keeps a client agent subscribed to its home server, and to another while that one has failed or falls behind. The
-//! subscription updates the client cache, and its heartbeats bring all else that an agent at rest needs to know.
+//! Keeps a client agent subscribed to its home server (the one assigned to it), and to another while that one has
+//! failed or falls behind. The subscription updates the client cache, and its heartbeats bring all else that an agent
+//! at rest needs to know.
 
 mod heartbeats;
 

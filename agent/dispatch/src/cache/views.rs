@@ -1,4 +1,4 @@
-//! The server's side of the client cache: versioned views, subscriptions to them, and token look-ups.
+//! Serves the caches of client agents: versioned views (partial stores), subscriptions to them, and token look-ups.
 
 use crate::authorize;
 use crate::bridge::consul::await_token;
@@ -186,7 +186,8 @@ async fn confirm<H: Host>(host: &H, view: Arc<View>, is_settled: bool, watches: 
     if !view.caught_up {
         return None;
     }
-    // The flag can be reset: a subscriber has one heartbeat in flight, so the previous barrier has completed.
+    // A watch that began since the last heartbeat may not be evaluated yet, so wait for the hub. Clearing the flag
+    // first is safe: a subscriber sends one heartbeat at a time, so no other heartbeat can skip this wait.
     if watches.has_new_waiter.swap(false, Ordering::Relaxed) || !is_settled {
         // When this returns, the hub has woken every watch that `view` changes.
         wait(host, Subject::Barrier, 0, Permissions::default(), Duration::ZERO).await.ok()?;

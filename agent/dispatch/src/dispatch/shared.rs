@@ -1,5 +1,5 @@
-//! Executes the requests of a shared port for services and checks. The leader decides all of them from its current state,
-//! so no server responds with 404 only because it is behind.
+//! Executes the requests of a shared port, at which applications without an agent register services and checks. The
+//! leader decides all of them from its current state, so no server responds with 404 only because it is behind.
 
 use super::write::write;
 use crate::authorize::Grant;

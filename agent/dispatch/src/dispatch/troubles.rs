@@ -28,7 +28,7 @@ use uuid::Uuid;
 
 pub const PATH: &str = "/v1/health/troubles";
 
-/// How long to wait for the leader, and then for a stale read from any server.
+/// How long to wait for the leader (`LEADER_TIMEOUT`), and then for a stale read from any server (`STALE_TIMEOUT`).
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 const STALE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Age from which a server's state is reported as outdated.

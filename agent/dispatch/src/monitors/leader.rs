@@ -1,4 +1,4 @@
-//! A server's responses about monitors and minimums.
+//! A server's responses about monitors (agents that check other nodes) and services' minimums of available instances.
 
 use crate::authorize;
 use crate::host::Host;

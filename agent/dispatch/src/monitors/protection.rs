@@ -1,6 +1,6 @@
-//! Suspends `deregister_critical_service_after` for instances whose service is below its minimum, and for all while no
-//! server can tell. The heartbeats of the home server bring the answer; without them, an agent with a critical service
-//! asks for it. Also tells local state which services have a minimum.
+//! Suspends `deregister_critical_service_after` for instances whose service is below its minimum of available
+//! instances, and for all while no server can tell. The heartbeats of the home server bring the answer; without them,
+//! an agent with a critical service asks for it. Also tells local state which services have a minimum.
 
 use super::leader;
 use super::state::RECOVERY;

@@ -1,4 +1,4 @@
-//! The leader's responses about the reports of callers.
+//! The leader's responses about the failed requests that the callers of an instance report.
 
 use super::leader::is_live;
 use super::state::{Reporter, Suspect, Tally};

@@ -1,4 +1,4 @@
-//! The server's side of enrolment: certificates (`auto_encrypt`) and settings (`auto_config`) for new agents.
+//! Enrols new agents at a server: issues their certificates (`auto_encrypt`) and settings (`auto_config`).
 
 pub mod refresh;
 mod signed;

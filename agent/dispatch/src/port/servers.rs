@@ -1,4 +1,4 @@
-//! The server's side of `tasks::servers`.
+//! Tells an agent without gossip the cluster's ID, size and feature level, and which servers are alive.
 
 use super::{PeerConnection, caught_up};
 use crate::host::Host;

@@ -1,4 +1,4 @@
-//! The loop that tries the servers.
+//! Sends a request to one server after the other, until the caller accepts a response.
 
 use super::state::{Choice, Observation, Operation, Policy, Prefer, Problem, READ_TIMEOUT, Traffic, Urgency};
 use super::{Link, connections, probe, table};

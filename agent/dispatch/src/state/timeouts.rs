@@ -1,4 +1,4 @@
-//! The leader's timers for the checks of the shared node: when a TTL expires, and when a critical instance is removed.
+//! The leader's timers for instances without an agent: when a TTL expires, and when a critical instance is removed.
 //!
 //! Nothing here is replicated, so a heartbeat that changes no status writes nothing. Only silence that this leader has
 //! observed counts. A new term and a restore restart every TTL. During a pause, or without a quorum, the timers stand still.

@@ -1,4 +1,4 @@
-//! Announces, by a gossip tag, the conditions that keep this agent from writing to the catalog.
+//! Announces, by a gossip tag, the problems (conditions) that keep this agent from writing to the catalog.
 //!
 //! Every member hears of each change of a tag. If all agents announced a problem that they share, such as overloaded
 //! servers, that gossip would add to it. So a client agent waits for a random time, and stays silent if enough others

@@ -1,4 +1,4 @@
-//! Forgets a group's machines, with their tokens, once they have been absent for `reconnect_timeout`.
+//! Forgets the machines of a group invitation, with their tokens, once they have been absent for `reconnect_timeout`.
 
 use crate::forward::CALL_TIMEOUT;
 use crate::host::Host;

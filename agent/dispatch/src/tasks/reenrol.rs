@@ -1,4 +1,4 @@
-//! A running agent whose token the servers refuse presents its invitation, and switches to the new credentials.
+//! When the servers refuse a running agent's token, the agent enrols again with its invitation, for new credentials.
 
 use super::enrol::first_response;
 use crate::forward::CALL_TIMEOUT;

@@ -1,4 +1,4 @@
-//! While this server leads, expires the TTL checks of the shared node, and removes its instances that stay critical.
+//! While this server leads, expires the TTL checks of instances without an agent, and removes those that stay critical.
 
 use crate::dispatch::shared::observe;
 use crate::forward::CALL_TIMEOUT;

@@ -1,4 +1,5 @@
-//! The leader of a secondary datacenter copies the primary's shared rows and roots, and renews its intermediate CA.
+//! The leader of a secondary datacenter copies the primary's ACLs, config entries and CA roots, and renews its
+//! intermediate CA.
 //!
 //! Replication starts only if it would lose none of this datacenter's own rows, or an operator has asked for it.
 

@@ -1,4 +1,4 @@
-//! The primary's side of replication: its shared rows, and the intermediate CAs of its secondaries.
+//! Serves replication at the primary: the rows that secondary datacenters copy, and their intermediate CAs.
 
 use crate::authorize;
 use crate::forward::confirmed_view;

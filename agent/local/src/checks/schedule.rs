@@ -69,7 +69,7 @@ pub struct Checks {
     /// The checks that have seen a certificate that expires soon, with the days that are left.
     expiring_certificates: BTreeMap<Arc<str>, u64>,
     last_run: u64,
-    /// When the present [`START_WINDOW`] began, and how many runs have started in it.
+    /// When the present [`START_WINDOW`] began (`window_start`), and how many runs started in it (`window_starts`).
     window_start: Instant,
     window_starts: u32,
 }

@@ -1,4 +1,4 @@
-//! Builds a snapshot from the data that has arrived, and records which resources it needs.
+//! Builds a snapshot (all that one proxy needs) from the data that has arrived, and records which resources it needs.
 
 use crate::data::{Data, Instances, Leaf, Registration, Roots};
 use crate::resource::{Remote, Resource};

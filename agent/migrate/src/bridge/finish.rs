@@ -22,8 +22,9 @@ use std::time::Duration;
 const DRAIN_TIME: Duration = Duration::from_secs(1);
 /// Maximum time for the snapshot of Consul. Clients' requests are held meanwhile.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
-/// How many of the most recently released keys are tested for a lock delay, in total and per transaction.
+/// How many of the most recently released keys are tested for a lock delay.
 const FORMER_LOCKS_MAX: usize = 8192;
+/// How many keys one transaction tests for a lock delay.
 const OPERATIONS_MAX: usize = 64;
 const NAMES_MAX: usize = 10;
 /// The interval at which sessions are renewed in Consul. It is below the shortest session TTL.

@@ -23,7 +23,7 @@ use std::time::Duration;
 
 /// The Consul endpoint that returns every node with its services and checks, at one index.
 const DUMP: &str = "internal/ui/nodes";
-/// Maximum and minimum time between two comparisons. The members must be polled, as they have no blocking query.
+/// Two comparisons are `INTERVAL_MIN` to `INTERVAL_MAX` apart. The members must be polled: they have no blocking query.
 const INTERVAL_MAX: Duration = Duration::from_secs(1);
 const INTERVAL_MIN: Duration = Duration::from_millis(300);
 /// How long before its end an expiring token is a problem.

@@ -29,8 +29,9 @@ use lictor_dispatch::state::State;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often a server without a bridge looks for one, and one with a bridge for a change of it.
+/// How often a server without a bridge looks for one.
 const IDLE_INTERVAL: Duration = Duration::from_secs(2);
+/// How often a server with a bridge looks for a change of the bridge.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Maximum number of problems that one task of the bridge reports.

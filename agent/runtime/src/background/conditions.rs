@@ -1,4 +1,4 @@
-//! Detects this agent's conditions (`tasks/conditions.rs`), adding checks of its certificates, addresses and disk.
+//! Detects this agent's problems (`tasks/conditions.rs`), adding checks of its certificates, addresses and disk.
 
 use crate::driver::dispatch::Dispatcher;
 use crate::net::address;

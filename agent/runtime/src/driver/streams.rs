@@ -8,8 +8,9 @@ use std::sync::{Arc, Mutex};
 
 /// Maximum number of open streams of one agent.
 const STREAMS_MAX: usize = 256;
-/// Maximum number of feeds (the resumable state of a stream) kept for disconnected clients, and of all their rows.
+/// Maximum number of feeds (the resumable state of a stream) kept for disconnected clients.
 const RESUMABLE_MAX: usize = 64;
+/// Maximum number of rows in all feeds kept for disconnected clients.
 const RESUMABLE_ROWS_MAX: usize = 1 << 20;
 /// Maximum total size of the watches in resumable feeds, in bytes.
 const RESUMABLE_BYTES_MAX: usize = 8 << 20;

@@ -1,4 +1,4 @@
-//! One light agent, whose state machine is a task.
+//! One light agent: a client agent for benchmarks, without a thread, port or file. Its state machine is a task.
 
 use super::Error;
 use crate::assemble::request_state;

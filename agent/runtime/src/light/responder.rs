@@ -1,4 +1,4 @@
-//! The gossip port of all light agents.
+//! The gossip port of all light agents, the client agents that a benchmark runs in one process.
 
 use super::Error;
 use crate::net::gossip::{TIMEOUT, exchange, read_body, read_length, write_frame};

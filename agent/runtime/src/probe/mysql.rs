@@ -31,7 +31,7 @@ const FIRST_WAIT: Duration = Duration::from_secs(600);
 /// Added to the duration of the previous login to get the timeout of the next one.
 const WAIT_MARGIN: Duration = Duration::from_secs(10);
 const WAIT_MAX: Duration = Duration::from_secs(86_400);
-/// The interval and number of the TCP keepalive probes that notice a dead machine while a login waits.
+/// While a login waits, `KEEP_ALIVE_PROBES` TCP keepalive probes, `KEEP_ALIVE_INTERVAL` apart, notice a dead machine.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 const KEEP_ALIVE_PROBES: u32 = 3;
 
@@ -77,7 +77,7 @@ struct Account {
 #[derive(Debug)]
 struct History {
     was_denied: bool,
-    /// The number of logins that have ended, and the result of the last.
+    /// The number of logins that have ended (`logins`), and the result of the latest (`last`).
     logins: u64,
     last: Option<DialogueResult>,
     /// The result for runs that time out while a login is pending. It passes only if a denial may explain the delay.

@@ -28,8 +28,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// Maximum number and total size of messages queued for a slow peer; further ones are dropped, as a network would.
+/// Maximum number of messages queued for a slow peer; further ones are dropped, as a network would.
 const ENVELOPES_MAX: usize = 4096;
+/// Maximum total size of the messages queued for a slow peer.
 const ENVELOPES_BYTES_MAX: usize = 128 << 20;
 /// Maximum number of queued chunks of a snapshot.
 const CHUNKS_MAX: usize = 8;
@@ -44,7 +45,7 @@ pub(super) struct Stream {
     number: u64,
     address: SocketAddr,
     envelopes: mpsc::Sender<BodyItem>,
-    /// Total number of bytes that were queued, and of those that have left the queue.
+    /// The total number of bytes that have entered the queue (`queued`) and that have left it (`dequeued`).
     queued: usize,
     dequeued: Arc<AtomicUsize>,
 }

@@ -22,7 +22,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 impl Client {
-    /// See [`Transport::exchange`](lictor_dispatch::host::Transport::exchange).
+    /// Sends a request to a server port, and opens its connection first if necessary. `Err`: no response has arrived.
     pub(crate) async fn exchange(self: &Arc<Self>, request: RpcRequest) -> Result<RpcResponse, RpcError> {
         // Held until the response is complete: its references count the requests on the connection.
         let pooled = self.pool.get(request.to);

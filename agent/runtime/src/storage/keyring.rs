@@ -58,7 +58,8 @@ pub(crate) fn replaced_key(config: &Resolved) -> Option<Key> {
 /// The keys that an agent starts with.
 pub(crate) fn load(config: &Resolved) -> Result<Vec<Key>, KeyringFileError> {
     let configured: Vec<Key> = config.encrypt.iter().cloned().collect();
-    // Without gossip and `encrypt`, load no saved key: with it, the agent could fetch the key that replaces it.
+    // An agent that does not gossip and has no `encrypt` must hold no gossip key, so no saved key is loaded. A saved
+    // key would let the agent fetch that key's replacement from the servers.
     if !config.gossips && configured.is_empty() {
         return Ok(configured);
     }

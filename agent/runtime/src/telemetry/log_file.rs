@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 #[derive(Debug)]
 pub(crate) struct LogFile {
     directory: PathBuf,
-    /// The parts of a file's name before and after the time.
+    /// The parts of a file's name before (`prefix`) and after (`suffix`) the time.
     prefix: String,
     suffix: String,
     rotation: Rotation,

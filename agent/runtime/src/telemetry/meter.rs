@@ -195,7 +195,7 @@ struct Intervals {
     total: Samples,
     /// The agent's counters when the interval began.
     counts: Counts,
-    /// The samples that statsd has not got yet, and the agent's counters at the last send.
+    /// The samples that statsd has not got yet (`unsent`), and the agent's counters at the last send (`sent`).
     unsent: Samples,
     sent: Counts,
 }

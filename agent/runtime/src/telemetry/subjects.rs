@@ -16,7 +16,7 @@ const NAMED_MAX: usize = 100;
 #[derive(Clone, Debug)]
 pub(super) struct Subjects {
     cause: &'static str,
-    /// As [`WireTrouble::kind`].
+    /// Where the cause of the troubles is, such as `service` or `node`: a value of [`WireTrouble::kind`].
     kind: &'static str,
     /// The names, longest affected first, so that a new one never displaces a series at the limit.
     names: Vec<String>,

@@ -1,4 +1,4 @@
-//! The server's side of a handshake, at every port.
+//! Accepts the TLS handshakes of clients, at every port.
 //!
 //! Without a post-quantum group in common, rustls takes the client's first of P-384 and P-521, whatever its own order.
 //! P-521 costs four times as much as X25519, so only a client without another curve gets a configuration that has it.

@@ -1,4 +1,4 @@
-//! Turns a snapshot into listeners. A listener whose address and service stay keeps its port and its connections.
+//! Turns a proxy's configuration into listeners. One whose address and service stay keeps its port and connections.
 
 use super::MeshContext;
 use super::exposed::{Exposed, ExposedConfig};

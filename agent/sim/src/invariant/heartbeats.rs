@@ -1,6 +1,6 @@
-//! No instance of the shared node expires within its TTL of a heartbeat that was acknowledged, under any fault. Without
-//! a fault, the catalog soon serves exactly the applications that run. An expired instance does not outlast the
-//! registration of a successor at its address.
+//! No instance of the shared node (for applications without an agent) expires within its TTL of a heartbeat that was
+//! acknowledged, under any fault. Without a fault, the catalog soon serves exactly the applications that run. An
+//! expired instance does not outlast the registration of a successor at its address.
 
 use crate::applications::{Applications, TTL, in_catalog};
 use crate::discovery::Difference;

@@ -24,7 +24,7 @@ const LATENCY_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(super) struct Application {
-    /// When the next renewal and the next read must have succeeded, by the agent's clock.
+    /// When the next renewal (`renewal_due`) and read (`read_due`) must have succeeded, by the agent's clock.
     renewal_due: Instant,
     read_due: Instant,
     is_watching: bool,

@@ -16,7 +16,7 @@ use serde_json::{Map, Value};
 
 const PATH: &str = "/v1/connect/ca/configuration";
 const FORCE: &str = "ForceWithoutCrossSigning";
-/// The keys that `get-config` prints, and those of `Config` that the CA reads.
+/// The keys that `get-config` prints (`FIELDS`), and the keys of `Config` that the CA reads (`SETTINGS`).
 const FIELDS: [&str; 6] = ["Provider", "Config", "State", FORCE, "CreateIndex", "ModifyIndex"];
 const SETTINGS: [&str; 7] =
     ["LeafCertTTL", "IntermediateCertTTL", "RootCertTTL", "PrivateKey", "PrivateKeyType", "PrivateKeyBits", "RootCert"];

@@ -1,4 +1,4 @@
-//! Problems between datacenters that the leader's conditions do not show.
+//! Problems between datacenters that the leader does not report as its own problems (conditions).
 
 use super::report::{Finding, Report};
 use crate::cli::client::{Client, ClientError};

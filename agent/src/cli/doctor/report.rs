@@ -10,7 +10,7 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-/// Maximum number of findings of one kind in the text, and of lines in the cause of each.
+/// Maximum number of findings of one kind in the text (`FINDINGS_MAX`), and of lines in each cause (`LINES_MAX`).
 const FINDINGS_MAX: usize = 10;
 const LINES_MAX: usize = 20;
 

@@ -16,7 +16,8 @@ const PATH: &str = "/v1/operator/bridge";
 const UNKNOWN_TOKEN: &str = "If the token is newer than the restored snapshot, pass it as -from-token, and an older \
                              management token as -token";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Limits of polling the bridge: the polls in about ten minutes, and the consecutive failures of a leader election.
+/// Limits of polling the bridge: `POLLS_MAX` polls take about ten minutes; `FAILURES_MAX` failures in a row allow an
+/// election.
 const POLLS_MAX: u32 = 2400;
 const FAILURES_MAX: u32 = 40;
 

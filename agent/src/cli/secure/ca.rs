@@ -1,5 +1,5 @@
-//! Replaces the CA in the folder in two repeatable steps: add the new CA, then drop the old one. Agents need no manual
-//! step, since the old CA signs the new one.
+//! Replaces the CA in the folder of `secure init` in two repeatable steps: add the new CA, then drop the old one.
+//! Agents need no manual step, since the old CA signs the new one.
 
 use super::certificates;
 use super::files::{self, PRIVATE, PUBLIC};

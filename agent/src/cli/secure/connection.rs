@@ -1,4 +1,4 @@
-//! Connects to a running datacenter with the addresses, the CA and the management token of the folder.
+//! Connects to a running datacenter with the addresses, the CA and the management token in the folder of `secure init`.
 
 use super::address::Address;
 use super::folder::{Folder, MANAGEMENT_TOKEN};
@@ -14,8 +14,9 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// How many servers are asked for the primary before the folder's files are used instead, and the timeout for each.
+/// How many servers are asked for the primary before the folder's files are used instead.
 const SERVERS_MAX: usize = 4;
+/// The timeout for asking one server for the primary.
 pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The flags and variables that select a datacenter and override the folder's connection settings.

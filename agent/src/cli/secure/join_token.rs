@@ -1,4 +1,5 @@
-//! `secure join-token`: signs an invitation with the folder's key, or has the servers store one.
+//! `secure join-token`: signs an invitation (a new agent's credential) with the operator's key, or has servers store
+//! one.
 
 use super::address::Address;
 use super::connection::Connector;

@@ -1,4 +1,4 @@
-//! Compares the folder with the running cluster, since an operator may use an outdated copy.
+//! Compares the folder of `secure init` with the running cluster, since an operator may use an outdated copy.
 //!
 //! Only evidence refuses a command. A cluster that does not respond may be the reason for running it.
 

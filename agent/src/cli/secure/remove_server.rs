@@ -1,4 +1,4 @@
-//! `secure remove-server`: retires a server from the folder.
+//! `secure remove-server`: retires a server from the folder that `secure init` has created.
 
 use super::connection::Connector;
 use super::{HTTPS_PORT, addresses, folder, operator, peers};

@@ -14,7 +14,7 @@ use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// The metadata value and keys that mark an instance as registered by a Docker sync.
+/// The metadata value (`EXTERNAL_SOURCE`) and keys (`SOURCE_KEY`, `CONTAINER_KEY`) that mark a Docker sync's instances.
 pub(super) const EXTERNAL_SOURCE: &str = "docker";
 pub(super) const SOURCE_KEY: &str = "docker-source";
 pub(super) const CONTAINER_KEY: &str = "docker-container";

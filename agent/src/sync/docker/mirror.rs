@@ -19,7 +19,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 const RETRY_DELAY: Duration = Duration::from_secs(4);
-/// The TTL of a container's check with `-critical-when-stopped`, and without.
+/// The TTL of a container's check with `-critical-when-stopped` (`SHORT_TTL`), and without (`ENDLESS_TTL`).
 const SHORT_TTL: Duration = Duration::from_secs(30);
 const ENDLESS_TTL: Duration = Duration::from_hours(87_600);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(8);

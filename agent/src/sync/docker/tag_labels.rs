@@ -1,4 +1,5 @@
-//! `-tag-labels`: copies container labels into tags of only one instance, since a router uses every instance with them.
+//! `-tag-labels`: copies container labels, such as Traefik's routing rules, into service tags. A container has one
+//! instance per port. Only one of them gets the tags, since a router sends traffic to every instance that has the tags.
 
 use super::Settings;
 use super::labels::LabelError;

@@ -12,8 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 pub(super) const CHECK_TYPE: &str = "kubernetes-readiness";
-/// The limits of one transaction: the number of operations, and the size in bytes (half of the servers' default limit).
+/// Maximum number of operations in one transaction.
 const OPERATIONS_MAX: usize = 128;
+/// Maximum size of one transaction in bytes: half of the servers' default limit.
 const SIZE_MAX: usize = 256 << 10;
 
 /// The ID of an instance in lower case, as the catalog compares it.

@@ -1,4 +1,4 @@
-//! The server's side of one delta ADS stream.
+//! Decides which resources to send to one Envoy on its delta ADS stream, and in which order.
 //!
 //! New resources arrive before old ones go: clusters, their endpoints, listeners and their routes are sent in this
 //! order, and a cluster is removed only after the proxy has responded to filters, listeners and routes without it.

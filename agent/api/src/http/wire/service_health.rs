@@ -1,4 +1,4 @@
-//! The overall health of a service. Troubles carry it, and commands, metrics and the web UI read it from them.
+//! The overall health of a service. Entries of `/v1/health/troubles` carry it to commands, metrics and the web UI.
 
 use super::WireTrouble;
 use lictor_catalog::model::{Status, folded};

@@ -1,4 +1,4 @@
-//! The entries of `/v1/health/votes`.
+//! The entries of `/v1/health/votes`: the results that monitors and callers report for a check or an instance.
 
 use lictor_catalog::Status;
 use lictor_catalog::health::Target;

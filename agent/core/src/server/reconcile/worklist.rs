@@ -1,4 +1,4 @@
-//! Which members and nodes the leader has yet to compare.
+//! Which gossip members and catalog nodes the leader has yet to compare with each other.
 
 use crate::server::roster::Roster;
 use lictor_catalog::Store;

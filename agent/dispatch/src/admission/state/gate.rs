@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-/// Maximum number of waiting requests of one class, and of one requester in it.
+/// Maximum number of waiting requests of one class (`QUEUE_MAX`), and of one requester in it (`REQUESTER_MAX`).
 const QUEUE_MAX: usize = 65_536;
 pub(super) const REQUESTER_MAX: usize = QUEUE_MAX / 4;
 /// How long a class serves its newest requests first after one was refused or abandoned. The clients of the oldest

@@ -1,4 +1,5 @@
-//! Decides whether a look-up is served from the cache, fetches a view, waits for a running fetch, or fails.
+//! Decides whether a look-up is served from the cache, fetches a view (a partial store), waits for a running fetch, or
+//! fails.
 
 use super::fetches::Fetch;
 use super::{CachedRows, Entries, STALE};

@@ -1,4 +1,5 @@
-//! Limits the fetches of a client cache: one at a time for each view, and few for names that do not exist.
+//! Limits the fetches of a client cache: one at a time for each view (partial store), and few for names that do not
+//! exist.
 
 use super::ClientCache;
 use super::shared::SharedFetches;

@@ -1,4 +1,4 @@
-//! Views of other datacenters, for the DNS token.
+//! Cached views (partial stores) of other datacenters, for the DNS token.
 
 use super::budget::{BUDGET, Entry, MISSING_BUDGET, ROW_BYTES};
 use super::history::Confirmation;

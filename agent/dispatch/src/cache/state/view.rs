@@ -1,4 +1,4 @@
-//! One view of this datacenter, and how updates apply to it.
+//! One cached view (a partial store) of this datacenter, and how updates apply to it.
 
 use super::budget::{Entry, ROW_BYTES};
 use super::history::Confirmation;

@@ -1,4 +1,4 @@
-//! The monitors' votes on one target, and what they decide.
+//! The results (votes) that monitors report for one check or address, and the status that they decide.
 
 use lictor_api::rpc::monitor::Finding;
 use lictor_base::time::Instant;

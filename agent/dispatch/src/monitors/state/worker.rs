@@ -1,4 +1,4 @@
-//! A monitor's targets, their schedule, and the votes that it has yet to send.
+//! A monitor's targets (the checks and addresses that it probes), their schedule, and the results it has yet to send.
 
 use lictor_api::rpc::monitor::{Acceptance, Assignment, BATCH_MAX, Finding, Report, TEXT_MAX, Vote, digest};
 use lictor_base::time::Instant;

@@ -1,4 +1,4 @@
-//! The home server of a client agent, and the state of its subscription there.
+//! A client agent's home server (the one to which it stays connected), and the state of its subscription there.
 
 use lictor_api::rpc::views::{HomeStatus, Registration};
 use lictor_base::time::Instant;

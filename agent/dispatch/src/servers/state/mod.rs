@@ -48,7 +48,7 @@ pub struct Servers {
 /// The requests that would be better served by a direct connection.
 #[derive(Debug, Default)]
 pub(super) struct Demand {
-    /// The start of the current second, and the number of such requests in it.
+    /// The start of the current second (`since`), and the number of such requests in it (`count`).
     pub(super) since: Instant,
     pub(super) count: u32,
     /// The server to connect to.

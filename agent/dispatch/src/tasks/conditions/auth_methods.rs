@@ -5,7 +5,7 @@ use lictor_api::http::wire::rfc3339;
 use lictor_catalog::model::{AuthMethod, Condition, ConditionKind, Status};
 use lictor_core::view::View;
 
-/// How long before a token's expiry the condition becomes a warning, and critical, in ms.
+/// Time in ms before a token's expiry at which the condition warns (`WARNING_TIME`) or is critical (`CRITICAL_TIME`).
 const WARNING_TIME: u64 = 30 * CRITICAL_TIME;
 const CRITICAL_TIME: u64 = 86_400_000;
 

@@ -1,4 +1,4 @@
-//! The versions of the shared rows that a primary has sent.
+//! The versions of the replicated rows (ACLs, config entries, CA roots) that a primary has sent.
 
 use lictor_base::sync::lock;
 use lictor_catalog::replication::{SharedRows, SharedVersion};

@@ -87,7 +87,8 @@ pub enum Login {
 /// The state of the exchange with a database, given the response bytes received so far.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Exchange {
-    /// All bytes that the client must have sent by now, including its goodbye. A longer response only extends them.
+    /// All bytes that the check must have sent since it connected, including the message that ends the session. When
+    /// more of the response arrives, the new value begins with the previous one.
     pub requests: Vec<u8>,
     /// Passing, or critical with a reason. `None` if more of the response is needed.
     pub result: Option<Result<(), DatabaseError>>,

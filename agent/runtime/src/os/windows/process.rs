@@ -57,7 +57,7 @@ impl Process {
         Ok(())
     }
 
-    /// As [`Self::signal`].
+    /// Signals all processes of the job, which on Windows is the same as [`Self::signal`].
     pub fn signal_all(&mut self, signal: Signal) {
         self.signal(signal);
     }

@@ -33,7 +33,7 @@ pub(super) struct Slots {
     shared: Arc<Semaphore>,
     servers: Arc<Semaphore>,
     others: Arc<Semaphore>,
-    /// The last list of members, and the addresses of the servers in it.
+    /// The last list of members (`members`), and the addresses of the servers in it (`server_addresses`).
     members: Arc<[Member]>,
     server_addresses: Vec<IpAddr>,
 }

@@ -1,4 +1,4 @@
-//! The server's end of a subscription.
+//! Carries the frames of a subscription, the stream by which a server keeps a client agent's cache current.
 
 use crate::body::channel::{ChannelBody, Chunk};
 use crate::body::{BodyError, FrameReader, frame};

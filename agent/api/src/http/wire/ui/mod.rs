@@ -17,8 +17,9 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Rough size in bytes of a node with its services and checks, and of the summary of a service.
+/// Rough size in bytes of a node with its services and checks.
 const NODE_SIZE: usize = 2048;
+/// Rough size in bytes of the summary of a service.
 const SUMMARY_SIZE: usize = 512;
 
 /// All nodes, in the form that the endpoint needs.

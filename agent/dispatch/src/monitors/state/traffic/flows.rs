@@ -87,8 +87,9 @@ impl Averages {
 struct Refusals {
     calls: u64,
     rate: f64,
-    /// The part of the rate that no intention for this source explains, and the number of those calls.
+    /// The refused calls per second, excluding calls that an intention for this source denies on purpose.
     unintended: f64,
+    /// The number of calls behind the rate `unintended`.
     unintended_calls: u64,
     recency: Recency,
     /// When the latest of the reports arrived.

@@ -1,4 +1,4 @@
-//! When the calls of a flow last failed and succeeded, and whether the failures have stopped.
+//! When the calls of a flow (one caller and target) last failed and succeeded, and whether the failures have stopped.
 
 use super::StoredReport;
 use lictor_base::time::Instant;
