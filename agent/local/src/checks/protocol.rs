@@ -6,8 +6,7 @@ use regex_lite::{Regex, RegexBuilder};
 pub const RESPONSE_MAX: usize = 64 << 10;
 /// Maximum size of a compiled pattern, in bytes. The time of a match grows with it.
 const PATTERN_MAX: usize = 16 << 10;
-/// Sizes in bytes up to which a compiled pattern (`SMALL_PATTERN_MAX`) and a response (`SMALL_RESPONSE_MAX`) match
-/// cheaply.
+/// Matching is cheap up to `SMALL_PATTERN_MAX` bytes of compiled pattern and `SMALL_RESPONSE_MAX` bytes of response.
 const SMALL_PATTERN_MAX: usize = 2 << 10;
 const SMALL_RESPONSE_MAX: usize = 4 << 10;
 /// The number of values that [`Pattern::cost_class`] can return.

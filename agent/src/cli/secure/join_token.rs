@@ -1,5 +1,4 @@
-//! `secure join-token`: signs an invitation (a new agent's credential) with the operator's key, or has servers store
-//! one.
+//! `secure join-token`: signs an invitation (an agent's credential) with the operator's key, or has servers store one.
 
 use super::address::Address;
 use super::connection::Connector;

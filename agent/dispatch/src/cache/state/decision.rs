@@ -1,5 +1,4 @@
-//! Decides whether a look-up is served from the cache, fetches a view (a partial store), waits for a running fetch, or
-//! fails.
+//! Decides whether a look-up uses the cache, fetches a view (a partial store), waits for a running fetch, or fails.
 
 use super::fetches::Fetch;
 use super::{CachedRows, Entries, STALE};

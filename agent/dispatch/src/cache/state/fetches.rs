@@ -1,5 +1,4 @@
-//! Limits the fetches of a client cache: one at a time for each view (partial store), and few for names that do not
-//! exist.
+//! Limits a client cache's fetches: one at a time for each view (partial store), and few for names that do not exist.
 
 use super::ClientCache;
 use super::shared::SharedFetches;

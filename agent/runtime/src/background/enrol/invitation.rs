@@ -1,5 +1,4 @@
-//! The agent's invitation (its credential for enrolment), and the record in its saved settings of which one it has
-//! used.
+//! The agent's invitation (its credential for enrolment), and the record in its saved settings of which one it used.
 
 use super::{AutoConfigError, FILE, edit_settings, machine_id, read_settings};
 use crate::net::join::resolve;
