@@ -4,7 +4,7 @@ use super::client;
 use super::format::{self, Format};
 use super::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
-use lictor_client::rows::AgentSelf;
+use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -15,12 +15,19 @@ pub(crate) fn arguments(command: Command) -> Command {
 
 type Stats = BTreeMap<String, BTreeMap<String, Value>>;
 
+#[derive(Deserialize)]
+struct Agent {
+    #[serde(rename = "Stats", default)]
+    stats: Option<Stats>,
+}
+
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let format = Format::read(matches)?;
-    let AgentSelf { stats, .. } = environment
+    let agent: Agent = environment
         .client(matches)?
         .get("/v1/agent/self", &[])
         .map_err(CommandError::context("Error querying agent"))?;
+    let stats = agent.stats.unwrap_or_default();
     Ok(match format {
         Format::Pretty => Output::text(show(&stats)),
         Format::Json => format::json(&stats),
