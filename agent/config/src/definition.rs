@@ -291,15 +291,17 @@ fn named(word: &str, definition: &Value, number: usize) -> String {
     }
 }
 
-/// The error text for the check within a service's definition that caused `refused`; `None` if no check did.
+/// The error text for the first invalid check in a service's definition; `None` if no check caused `refused`.
 fn of_inner_check(service: &Value, refused: &SpecError) -> Option<String> {
     let object = Object::of(service).ok()?;
-    let checks = object.get("Check").into_iter().chain(object.list("Checks").unwrap_or_default());
-    checks.enumerate().find_map(|(position, check)| {
-        let filled = check.as_object().is_none_or(|fields| !fields.is_empty());
-        let error = CheckSpec::parse_inner(check).err().filter(|error| filled && error == refused)?;
-        Some(format!("{}: {}", named("check", check, position + 1), problem(check, &error)))
-    })
+    let checks = object.get("Check").into_iter().chain(object.list("Checks").unwrap_or_default()).zip(1..);
+    let filled =
+        checks.filter(|(check, _)| !check.is_null() && check.as_object().is_none_or(|fields| !fields.is_empty()));
+    let mut invalid = filled.filter_map(|(check, number)| Some((check, number, CheckSpec::parse_inner(check).err()?)));
+    // For a check that is no object, the service's error names only the list.
+    invalid.clone().find(|(check, _, error)| error == refused || !check.is_object())?;
+    let (check, number, error) = invalid.next()?;
+    Some(format!("{}: {}", named("check", check, number), problem(check, &error)))
 }
 
 fn problem(definition: &Value, error: &SpecError) -> String {
