@@ -79,9 +79,12 @@ impl ServiceSpec {
         // Some clients send every field, including `"TTL": "0s"`. Unknown keys count, so that no misspelt check is dropped.
         let has_values = |check: Object<'_>| !check.iter().all(|(_, value)| is_blank(value));
         let has_check = Object::of(definition)?.object("Check")?.is_some_and(has_values);
-        let several = given.checks.into_iter().flatten().map(|check| *check);
-        let checks =
-            inner_checks(given.check.filter(|_| has_check).into_iter().chain(several), &service, &given.token)?;
+        let single = given.check.filter(|_| has_check).map(Box::new);
+        let checks = inner_checks(
+            single.into_iter().chain(given.checks.into_iter().flatten()).collect(),
+            &service,
+            &given.token,
+        )?;
         let mut warnings = name_warnings(&service);
         warnings.extend(
             proxy_problems(&service).iter().map(|problem| format!("Proxy {:?} will not work: {problem}", service.id)),
@@ -177,13 +180,14 @@ fn weights(given: &WeightsGiven) -> Result<Weights, SpecError> {
 
 /// The checks of a service, with the ids and names that Consul gives them. `token` is for those without their own.
 pub(super) fn inner_checks(
-    given: impl IntoIterator<Item = CheckDefinition>,
+    given: Vec<Box<CheckDefinition>>,
     service: &Service,
     token: &str,
 ) -> Result<Vec<CheckSpec>, SpecError> {
-    let mut checks = given.into_iter().map(CheckSpec::from_inner).collect::<Result<Vec<_>, _>>()?;
-    let count = checks.len();
-    for (at, check) in checks.iter_mut().enumerate() {
+    let count = given.len();
+    let mut checks = Vec::with_capacity(count);
+    for (at, definition) in given.into_iter().enumerate() {
+        let mut check = CheckSpec::from_inner(*definition)?;
         if check.id.is_empty() {
             check.id = match count {
                 1 => format!("service:{}", service.id),
@@ -199,6 +203,7 @@ pub(super) fn inner_checks(
             token.clone_into(&mut check.token);
         }
         check.sign_warnings();
+        checks.push(check);
     }
     Ok(checks)
 }

@@ -4,7 +4,7 @@ use super::{BadField, Field, Object};
 use serde::de::value::{MapDeserializer, SeqDeserializer};
 use serde::de::{Error, IntoDeserializer, Visitor};
 use serde::{Deserialize, Deserializer, forward_to_deserialize_any};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 use std::borrow::Cow;
 use std::fmt::Display;
 use std::time::Duration;
@@ -19,9 +19,14 @@ impl Error for BadField {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename = "GoDuration")]
 pub struct GoDuration {
+    #[serde(deserialize_with = "nanoseconds")]
     pub value: Option<Duration>,
     /// Whether the duration was written as a number.
     pub numeric: bool,
+}
+
+fn nanoseconds<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
+    Ok(Option::deserialize(deserializer)?.map(Duration::from_nanos))
 }
 
 impl<'a> Object<'a> {
@@ -148,8 +153,9 @@ impl<'a> Deserializer<'a> for Decoder<'a> {
     ) -> Result<V::Value, BadField> {
         // A duration is parsed here, because only the decoder knows the field's name for an error.
         if name == "GoDuration" {
-            let parts = json!([self.field().duration()?, self.value.is_some_and(Value::is_number)]);
-            return parts.deserialize_any(visitor).map_err(Error::custom);
+            let nanos = self.field().duration()?.map(|duration| u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX));
+            let parts = [Value::from(nanos), self.value.is_some_and(Value::is_number).into()];
+            return visitor.visit_seq(SeqDeserializer::new(parts.into_iter())).map_err(Error::custom);
         }
         let object = self.object()?;
         visitor.visit_seq(SeqDeserializer::new(fields.iter().map(|name| Self::new(*name, object.get(name)))))
@@ -165,6 +171,7 @@ impl<'a> Deserializer<'a> for Decoder<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
     use std::collections::BTreeMap;
 
     #[derive(Deserialize)]
