@@ -10,7 +10,7 @@ use serde_json::json;
 use std::sync::Arc;
 
 const NOW: Instant = Instant(1_000_000_000);
-/// Number of timers to run afterwards.
+/// How many of the local state's timers are fired after the fuzzed input.
 const TIMERS: usize = 16;
 
 /// Fuzzes the loading of a record. An attacker can compute a checksum, so input without a header gets a valid one.

@@ -121,7 +121,7 @@ pub(super) fn default_checks(sidecar: &Service, token: &str) -> Result<Vec<Check
     };
     let name = format!("Connect Sidecar Aliasing {parent}");
     let alias = CheckDefinition { name, alias_service: parent.to_owned(), ..CheckDefinition::default() };
-    super::spec::inner_checks(vec![listener.into(), alias.into()], sidecar, token)
+    super::spec::inner_checks([listener, alias].into_iter(), sidecar, token)
 }
 
 /// Go's client sends every field.

@@ -79,12 +79,9 @@ impl ServiceSpec {
         // Some clients send every field, including `"TTL": "0s"`. Unknown keys count, so that no misspelt check is dropped.
         let has_values = |check: Object<'_>| !check.iter().all(|(_, value)| is_blank(value));
         let has_check = Object::of(definition)?.object("Check")?.is_some_and(has_values);
-        let single = given.check.filter(|_| has_check).map(Box::new);
-        let checks = inner_checks(
-            single.into_iter().chain(given.checks.into_iter().flatten()).collect(),
-            &service,
-            &given.token,
-        )?;
+        let single = if has_check { given.check.map(Box::new) } else { None };
+        let all = Vec::from_iter(single.into_iter().chain(given.checks.into_iter().flatten()));
+        let checks = inner_checks(all.into_iter().map(|check| *check), &service, &given.token)?;
         let mut warnings = name_warnings(&service);
         warnings.extend(
             proxy_problems(&service).iter().map(|problem| format!("Proxy {:?} will not work: {problem}", service.id)),
@@ -135,7 +132,8 @@ fn shared_ports(service: &Service, proxy: &Proxy) -> Vec<String> {
     let mut problems: Vec<_> =
         ports.filter_map(|(port, name)| Some(conflict(port, &owners.insert(port, name.clone())?, &name))).collect();
     for upstream in proxy.upstreams.iter().filter(|_| !has_own_binding) {
-        let (host, port) = (or(&upstream.local_bind_address, "127.0.0.1"), upstream.local_bind_port);
+        let host = or(&upstream.local_bind_address, "127.0.0.1");
+        let port = upstream.local_bind_port;
         let owner = owners.get(&port).filter(|_| ["", host].contains(&&*service.address));
         problems
             .extend(owner.map(|owner| conflict(port, owner, &format!("the upstream {:?}", upstream.destination_name))));
@@ -180,14 +178,14 @@ fn weights(given: &WeightsGiven) -> Result<Weights, SpecError> {
 
 /// The checks of a service, with the ids and names that Consul gives them. `token` is for those without their own.
 pub(super) fn inner_checks(
-    given: Vec<Box<CheckDefinition>>,
+    given: impl ExactSizeIterator<Item = CheckDefinition>,
     service: &Service,
     token: &str,
 ) -> Result<Vec<CheckSpec>, SpecError> {
     let count = given.len();
     let mut checks = Vec::with_capacity(count);
-    for (at, definition) in given.into_iter().enumerate() {
-        let mut check = CheckSpec::from_inner(*definition)?;
+    for (at, definition) in given.enumerate() {
+        let mut check = CheckSpec::from_inner(definition)?;
         if check.id.is_empty() {
             check.id = match count {
                 1 => format!("service:{}", service.id),

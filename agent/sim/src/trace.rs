@@ -1,6 +1,6 @@
 //! A running hash of everything that happens: equal seeds must have equal traces.
 
-/// FNV-1a over words.
+/// The hash of all events of a run so far, by FNV-1a over 64-bit words.
 #[derive(Clone, Copy, Debug)]
 pub struct Trace {
     hash: u64,

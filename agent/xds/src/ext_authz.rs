@@ -163,7 +163,7 @@ impl Arguments {
 
 impl Generator<'_> {
     /// Inserts a sidecar's authorization filters of one stage before the last of `filters`, which forwards the traffic.
-    /// HTTP slots are inserted even if the extension is invalid; they then deny everything.
+    /// HTTP filters are inserted even for an invalid extension, and then deny everything.
     pub(crate) fn add_authorization(
         &mut self,
         filters: &mut Vec<Filter>,

@@ -30,7 +30,7 @@ pub struct Summary {
     pub protocol: String,
     /// The intentions with the query's subject as their source or destination.
     intentions: Vec<Intention>,
-    /// The consumers of each service; empty if the query has no subject.
+    /// The consumers of each service; empty if the query names no service in `subject`.
     consumers: Consumers,
     /// Whether connections that no intention matches are allowed.
     pub allows_by_default: bool,

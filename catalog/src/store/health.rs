@@ -49,7 +49,7 @@ impl Store {
         super::key::under(&self.retention.rows, [&*folded(node)]).any(|row| self.has_minimum(row))
     }
 
-    /// Whether the service of the check's instance has a minimum. For a node check, any instance on the node counts.
+    /// Whether the check's service has `-min-available`. For a node check, any service on the node counts.
     pub fn has_minimum_for(&self, check: &Check) -> bool {
         match self.service(&check.node, &check.service_id) {
             Some(instance) => self.retention.row(instance).is_some_and(|row| self.has_minimum(row)),

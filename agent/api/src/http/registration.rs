@@ -190,7 +190,7 @@ pub fn read_service(given: ServiceGiven) -> Result<Service, Bad> {
     // no load is ignored.
     let weights = given.weights.as_ref().map(read_weights).transpose()?;
     // A typical service has no proxy: clients send back the empty object that answers show.
-    let proxy = given.proxy.filter(|_| kind != ServiceKind::Typical);
+    let proxy = if kind == ServiceKind::Typical { None } else { given.proxy };
     Ok(Service {
         id: given.id.into(),
         name: given.service.into(),

@@ -1,5 +1,5 @@
-//! Notices when the catalog loses this agent's rows through a restore, a recovery or the removal of its node, and when it
-//! has a request to deregister an instance, or other tags for one.
+//! Notices when the catalog loses this agent's rows through a restore, a recovery or the removal of its node. Also
+//! notices when the catalog asks this agent to deregister an instance, or has other tags for an instance than the agent.
 //!
 //! Anti-entropy alone would find out at its next full sync, a minute or more later. This task reads a few bytes
 //! instead: from the heartbeats of the home server, or by polling while there are none.

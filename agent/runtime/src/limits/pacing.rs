@@ -19,7 +19,7 @@ pub(crate) const SLICE: usize = 16 << 10;
 /// The lower bounds of the size classes, in bytes. A body waits only behind its own class; smaller ones never wait.
 const CLASSES: [usize; 3] = [1 << 10, SLICE, 256 << 10];
 const SLICES_PER_CLASS: usize = 2;
-/// A slice that later ones have overtaken blocks its class for at most this long: its stream is no longer read.
+/// How long an unsent slice of a body delays bodies of its size once later slices are sent, which shows a stalled stream.
 const STALL_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of `STALL_INTERVAL`s for which a slice blocks its class while no later slice is written either.
 const STALL_INTERVALS_MAX: usize = 30;

@@ -103,7 +103,7 @@ impl History {
                 self.interim.clone_from(&result);
                 self.wait = (self.wait * 2).min(WAIT_MAX);
             }
-            // The connection ended early. Still allow for a delay: a server that refuses all logins may delay that too.
+            // The connection ended early. The next login may wait as long, since MySQL can delay its refusals too.
             Login::Unanswered => {
                 self.interim.clone_from(&result);
                 self.wait = self.wait.max(sufficient);
