@@ -9,6 +9,8 @@ use std::sync::Arc;
 
 /// The feature level of these rows.
 pub const ACME_LEVEL: u32 = 18;
+/// The directory of Let's Encrypt, which is the default CA.
+pub const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 
 /// One host at one CA, or the account there.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

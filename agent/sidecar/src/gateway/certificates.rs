@@ -179,10 +179,7 @@ impl Certificates {
             report.certificates.push((end, name.clone()));
             match expiry((start, end), now) {
                 _ if now < start => report.failures.push(format!("the certificate {name:?} is not valid yet")),
-                Some((status, state)) => {
-                    let texts = if status == Status::Critical { &mut report.failures } else { &mut report.warnings };
-                    texts.push(format!("the certificate {name:?} {state}; renew it"));
-                }
+                Some((status, state)) => report.add(status, format!("the certificate {name:?} {state}; renew it")),
                 None => {}
             }
         }

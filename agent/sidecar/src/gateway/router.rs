@@ -2,7 +2,7 @@
 
 use super::services::Service;
 use crate::mesh::matcher::Matcher;
-use crate::mesh::path::{Normalization, Normalized, other_interpretations, replace_path};
+use crate::mesh::path::{Normalization, Normalized, interpretations_for, other_interpretations, replace_path};
 use crate::mesh::routes::{RouteError, header_changes, retries};
 use crate::mesh::splits::Splits;
 use crate::proxy::{ForwardingPolicy, HeaderChanges, Plan, Rejection};
@@ -189,15 +189,17 @@ fn normalize(head: &mut request::Parts) -> Result<(), Rejection> {
 }
 
 fn interpretations(path: &str) -> Result<Vec<String>, Rejection> {
-    let too_long = || Rejection::new(StatusCode::URI_TOO_LONG, "the path has several interpretations, and is too long");
     other_interpretations(path, AMBIGUOUS_PATH_MAX).ok_or_else(too_long)
+}
+
+fn too_long() -> Rejection {
+    Rejection::new(StatusCode::URI_TOO_LONG, "the path has several interpretations, and is too long")
 }
 
 /// Refuses a path that a service may take for one of another rule, or of none.
 fn check_interpretations(rules: &[Rule], chosen: &Rule, head: &request::Parts) -> Result<(), Rejection> {
-    let has_escape = rules.iter().flat_map(|rule| &rule.matcher).any(Matcher::has_escape);
-    let own = has_escape.then(|| head.uri.path().to_owned());
-    for path in interpretations(head.uri.path())?.into_iter().chain(own) {
+    let matchers = rules.iter().flat_map(|rule| &rule.matcher);
+    for path in interpretations_for(head.uri.path(), matchers, AMBIGUOUS_PATH_MAX).ok_or_else(too_long)? {
         let is_match =
             |rule: &&Rule| rule.matcher.as_ref().is_none_or(|matcher| matcher.matches_interpretation(head, &path));
         if !rules.iter().find(is_match).is_some_and(|other| Arc::ptr_eq(&other.action, &chosen.action)) {

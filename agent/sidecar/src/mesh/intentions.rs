@@ -1,7 +1,7 @@
 //! Decides which connections and requests a service accepts. What cannot be enforced is denied.
 
 use super::matcher::{Matcher, RegexError};
-use super::path::other_interpretations;
+use super::path::interpretations_for;
 use http::request;
 use lictor_catalog::mesh::{Intention, WILDCARD};
 use lictor_mesh::Intentions;
@@ -101,11 +101,9 @@ impl Policy {
             permissions.iter().find(|(matcher, _)| matches(matcher)).map_or(&self.default, |(_, decision)| decision)
         };
         decide(&|matcher| matcher.matches(head)).clone()?;
-        let mut interpretations =
-            other_interpretations(head.uri.path(), Self::AMBIGUOUS_PATH_MAX).ok_or(Denial::AmbiguousPath)?;
-        if permissions.iter().any(|(matcher, _)| matcher.has_escape()) {
-            interpretations.push(head.uri.path().to_owned());
-        }
+        let matchers = permissions.iter().map(|(matcher, _)| matcher);
+        let interpretations =
+            interpretations_for(head.uri.path(), matchers, Self::AMBIGUOUS_PATH_MAX).ok_or(Denial::AmbiguousPath)?;
         let is_allowed = |path: &String| decide(&|matcher| matcher.matches_interpretation(head, path)).is_ok();
         if interpretations.iter().all(is_allowed) { Ok(()) } else { Err(Denial::AmbiguousPath) }
     }

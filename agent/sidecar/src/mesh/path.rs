@@ -1,5 +1,6 @@
 //! The path of a request: how it is normalized, and how a program might read it.
 
+use super::matcher::Matcher;
 use http::Uri;
 use percent_encoding::percent_decode_str;
 use std::borrow::Cow;
@@ -87,6 +88,20 @@ pub(crate) fn other_interpretations(path: &str, length_max: usize) -> Option<Vec
         interpretations.dedup();
     }
     interpretations.retain(|reading| reading != path);
+    Some(interpretations)
+}
+
+/// The interpretations to check against these matchers. If one has an escape, that includes the path itself, which a
+/// service compares without decoding it.
+pub(crate) fn interpretations_for<'a>(
+    path: &str,
+    matchers: impl IntoIterator<Item = &'a Matcher>,
+    length_max: usize,
+) -> Option<Vec<String>> {
+    let mut interpretations = other_interpretations(path, length_max)?;
+    if matchers.into_iter().any(Matcher::has_escape) {
+        interpretations.push(path.to_owned());
+    }
     Some(interpretations)
 }
 

@@ -143,7 +143,9 @@ fn examine_automatic(
     if !listener.acme_hosts().any(|(_, own)| own == host) {
         return;
     }
-    let automatic = match Automatic::read(client, &table.source.name) {
+    let gateway = &table.source.name;
+    let running = Running::read(client, gateway);
+    let automatic = match running.and_then(|(running, _)| Automatic::read(client, gateway, &running)) {
         Ok(automatic) => automatic,
         Err(error) => {
             return report.unexamined(format!("The host's certificate: {}", error.message_with_missing_rule()));

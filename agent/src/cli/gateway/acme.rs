@@ -40,13 +40,12 @@ pub(in crate::cli) struct HostCertificate<'a> {
 }
 
 impl Automatic {
-    pub(in crate::cli) fn read(client: &Client, gateway: &str) -> Result<Self, ClientError> {
+    pub(in crate::cli) fn read(client: &Client, gateway: &str, running: &[Running]) -> Result<Self, ClientError> {
         let response = client.send_blocking(Request::get("/v1/internal/acme/").name(gateway))?.found()?;
         // An agent or a primary datacenter without the route has a lower level too.
         let AcmeChanges { rows, feature_level, .. } =
             response.map(|found| found.json()).transpose()?.unwrap_or_default();
         let rows = rows.into_iter().map(|row| ((row.directory.clone(), row.host.clone()), row)).collect();
-        let (running, _) = Running::read(client, gateway)?;
         let is_well = |Running { report, .. }: &Running| report.failures.is_empty() && report.warnings.is_empty();
         Ok(Self { rows, feature_level, is_untroubled: !running.is_empty() && running.iter().all(is_well) })
     }

@@ -8,6 +8,7 @@ use crate::cli::args::{flag_value, is_on, repeated_flags, selector, shell_word, 
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command, value_parser};
 use lictor_base::list::examples;
+use lictor_catalog::acme::LETS_ENCRYPT;
 use lictor_catalog::mesh::gateway::{ACME_KIND, GatewayEntries, Table};
 use lictor_catalog::mesh::{ConfigEntry, Kind};
 use lictor_config::flags::switch;
@@ -27,8 +28,6 @@ struct Scheme {
 
 const HTTP: Scheme = Scheme { name: "http", default_port: 80, has_tls: false };
 const HTTPS: Scheme = Scheme { name: "https", default_port: 443, has_tls: true };
-
-const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 
 /// The absolute paths of a certificate and its key.
 struct Files {

@@ -108,7 +108,7 @@ impl GatewayStatus {
         let sources = table.listeners.values().flat_map(|listener| &listener.tls).flat_map(|tls| &tls.certificates);
         let sources = BTreeMap::from_iter(sources.map(|source| ((&source.name, source.is_file), source)));
         let mut certificates = Vec::from_iter(sources.values().map(|source| Certificate::of(source, &running)));
-        match table.has_acme().then(|| Automatic::read(client, name)) {
+        match table.has_acme().then(|| Automatic::read(client, name, &running)) {
             Some(Ok(automatic)) => add_automatic(&automatic, table, &mut certificates, &mut problems),
             Some(Err(error)) => problems.push(format!("the automatic certificates cannot be read: {error}")),
             None => {}

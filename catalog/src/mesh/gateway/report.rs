@@ -2,6 +2,7 @@
 
 use crate::mesh::Meta;
 use crate::mesh::document::META_VALUE_MAX;
+use crate::model::Status;
 
 const MESH_KEY: &str = "lictor-connect";
 const CERTIFICATE_PREFIX: &str = "lictor-certificate-";
@@ -26,6 +27,12 @@ pub struct Report {
 }
 
 impl Report {
+    /// Adds a failure if the status is critical, and otherwise a warning.
+    pub fn add(&mut self, status: Status, problem: String) {
+        let problems = if status == Status::Critical { &mut self.failures } else { &mut self.warnings };
+        problems.push(problem);
+    }
+
     /// The keys for the gateway's registration.
     pub fn to_meta(&self) -> Meta {
         let mut certificates = self.certificates.clone();

@@ -25,11 +25,12 @@ impl<A: Agent> Acme<'_, A> {
         for name @ (directory, host) in hosts.keys() {
             let Some(authority) = authorities.get(directory) else { continue };
             let now = authority.now();
-            let validity = certificates.automatic(host).map(|held| held.certificate.validity);
+            let held = certificates.automatic(host);
+            let validity = held.map(|held| held.certificate.validity);
             let setback = authority.setback.as_ref().map(|setback| &setback.cause);
             let common =
                 unreadable.as_ref().or(setback).map(String::as_str).or_else(|| authority.is_limited.then_some(LIMITED));
-            let held = certificates.automatic(host).filter(|held| held.directory == *directory);
+            let held = held.filter(|held| held.directory == *directory);
             let common =
                 common.filter(|_cause| held.is_none_or(|held| now > default_renewal(held.certificate.validity)));
             let own = replica.rows.get(name).and_then(|(row, _)| Some(&*row.failure.as_ref()?.cause));
@@ -45,8 +46,7 @@ impl<A: Agent> Acme<'_, A> {
         }
 
         for ((status, state, cause), hosts) in problems {
-            let texts = if status == Status::Critical { &mut report.failures } else { &mut report.warnings };
-            texts.push(format!("for {}, the certificate {state}: {cause}", examples(hosts.iter())));
+            report.add(status, format!("for {}, the certificate {state}: {cause}", examples(hosts.iter())));
         }
     }
 }

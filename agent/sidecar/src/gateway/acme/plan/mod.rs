@@ -2,7 +2,7 @@
 //!
 //! Dates are the CA's, in seconds since 1970, so that a gateway's own clock decides nothing.
 
-use lictor_catalog::acme::{AcmeCertificate, AcmeFailure, AcmeRow};
+use lictor_catalog::acme::{AcmeCertificate, AcmeFailure, AcmeRow, LETS_ENCRYPT};
 
 const HOUR: u64 = 60 * 60;
 /// The seconds after a row's last write at which its claim lapses.
@@ -85,7 +85,7 @@ pub(super) fn choose(directory: &str, hosts: &[Host<'_>], recent_orders: usize, 
     let mut due = Vec::from_iter((0..).zip(hosts).filter_map(|(position, host)| Some((host.need(now)?, position))));
     due.sort_by_key(|(need, position)| (*need, hosts[*position].row.written_at));
 
-    let is_limited = directory.starts_with("https://acme-v02.api.letsencrypt.org/");
+    let is_limited = directory.starts_with(LETS_ENCRYPT);
     let count = due.len();
     let mut orders = recent_orders;
     // Failing hosts leave room for new ones, and those for renewals.
