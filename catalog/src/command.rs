@@ -6,10 +6,11 @@
 use crate::acme::{ACME_LEVEL, AcmeRow};
 use crate::mesh::{ConfigEntry, IntentionChange, Kind};
 use crate::model::{
-    AclPolicy, AclRole, AuthMethod, Authority, Autopilot, BindingRule, Check, CheckId, Condition, Dependency, Index,
-    Node, NodeCoordinate, NodeName, PreparedQuery, Sequencer, ServerState, Service, ServiceId, Session, Signing, Token,
-    TokenSpelling,
+    AclPolicy, AclRole, AuthMethod, Authority, Autopilot, BindingRule, Check, CheckId, Condition, Dependency, Holder,
+    Index, Node, NodeCoordinate, NodeName, PreparedQuery, Sequencer, ServerState, Service, ServiceId, Session, Signing,
+    Token, TokenSpelling,
 };
+use crate::notification::{NOTIFICATION_LEVEL, Subject, TroubleCause};
 use crate::replication::ReplicationCommand;
 use crate::shared_node::{InstanceChange, SharedNodeCommand};
 use crate::store::Edit;
@@ -31,7 +32,8 @@ use uuid::Uuid;
 /// verdicts of callers; level 15 stored invitations; level 16 reboots, lost nodes in a minimum, lasting revocations,
 /// and the shared node; level 17 the instances and first failures of checks in the journal, lasting deletions of
 /// configured tokens, credentials for the server port, and restores that take only the data; level 18 restores by edits,
-/// whole restores that keep the locks, the date of a cluster's founding, and the gateways' automatic certificates.
+/// whole restores that keep the locks, the date of a cluster's founding, the gateways' automatic certificates, the
+/// holders of logins, and notifications.
 ///
 /// Level 18 is for everything that 0.5.0 is the first to store.
 pub const FEATURE_LEVEL: u32 = 18;
@@ -96,6 +98,8 @@ pub(crate) const SHARED_DEFINITIONS_LEVEL: u32 = 17;
 pub const EDITS_LEVEL: u32 = 18;
 /// The feature level from which a change of the clock keeps the date of the cluster's founding.
 pub(crate) const FOUNDING_LEVEL: u32 = 18;
+/// The feature level of [`AclRow::HeldToken`], and of auth methods of the type [`AuthMethod::OIDC`].
+pub const HOLDER_LEVEL: u32 = 18;
 
 /// First byte of every encoded entry.
 const FORMAT: u8 = 1;
@@ -196,6 +200,15 @@ pub enum Command {
     /// Changes the instances that were registered at a shared port.
     #[doc(hidden)]
     SharedNode(SharedNodeCommand),
+    /// Changes the [announcements](crate::notification::Announcements) of one `notify` block.
+    Announce {
+        /// The block's name.
+        block: String,
+        /// The rows to add or replace.
+        put: Vec<(Subject, Option<TroubleCause>)>,
+        /// The rows to delete.
+        delete: Vec<Subject>,
+    },
 }
 
 impl Command {
@@ -222,11 +235,13 @@ impl Command {
             Self::Acl(AclCommand::Create(AclRow::SpelledToken(..)) | AclCommand::Update(AclRow::SpelledToken(..))) => {
                 return SPELLING_LEVEL;
             }
+            Self::Acl(AclCommand::Create(AclRow::HeldToken(..))) => return HOLDER_LEVEL,
             Self::Acl(AclCommand::RememberDeletion(_)) => return CREDENTIALS_LEVEL,
             Self::Acl(_) => return crate::store::Acl::LEVEL,
             Self::Server { .. } | Self::Depend { .. } => return JOURNAL_LEVEL,
             Self::Drain { .. } => return DRAIN_LEVEL,
             Self::Conditions { .. } => return CONDITIONS_LEVEL,
+            Self::Announce { .. } => return NOTIFICATION_LEVEL,
             Self::Bridge(..) => return BRIDGE_LEVEL,
             Self::Enrolment(_) => return ENROLMENT_LEVEL,
             Self::SharedNode(SharedNodeCommand::Change(_, InstanceChange::Define { .. })) => {
@@ -522,6 +537,8 @@ pub enum AclRow {
     /// A token with its spelling, which stays until the token is deleted. [`Token`] is a released format without a
     /// field for it.
     SpelledToken(Arc<Token>, Arc<TokenSpelling>),
+    /// The token of a login with its holder, which stays until the token is deleted.
+    HeldToken(Arc<Token>, Arc<Holder>),
 }
 
 /// What identifies an [`AclRow`].
@@ -553,7 +570,7 @@ impl AclRow {
     #[must_use]
     pub const fn token(&self) -> Option<&Arc<Token>> {
         match self {
-            Self::Token(token) | Self::SpelledToken(token, _) => Some(token),
+            Self::Token(token) | Self::SpelledToken(token, _) | Self::HeldToken(token, _) => Some(token),
             Self::Policy(_) | Self::Role(_) | Self::Method(_) | Self::Binding(_) => None,
         }
     }
@@ -564,7 +581,9 @@ impl AclRow {
         match self {
             Self::Policy(policy) => AclKey::Policy(policy.id),
             Self::Role(role) => AclKey::Role(role.id),
-            Self::Token(token) | Self::SpelledToken(token, _) => AclKey::Token(token.accessor),
+            Self::Token(token) | Self::SpelledToken(token, _) | Self::HeldToken(token, _) => {
+                AclKey::Token(token.accessor)
+            }
             Self::Method(method) => AclKey::Method(method.name.clone()),
             Self::Binding(binding) => AclKey::Binding(binding.id),
         }
@@ -575,7 +594,9 @@ impl AclRow {
         match self {
             Self::Policy(row) => (row.create_index, row.modify_index),
             Self::Role(row) => (row.create_index, row.modify_index),
-            Self::Token(row) | Self::SpelledToken(row, _) => (row.create_index, row.modify_index),
+            Self::Token(row) | Self::SpelledToken(row, _) | Self::HeldToken(row, _) => {
+                (row.create_index, row.modify_index)
+            }
             Self::Method(row) => (row.create_index, row.modify_index),
             Self::Binding(row) => (row.create_index, row.modify_index),
         }
@@ -592,6 +613,10 @@ impl AclRow {
             Self::SpelledToken(row, spelling) => {
                 let token = Token { create_index, modify_index, ..(**row).clone() };
                 Self::SpelledToken(Arc::new(token), Arc::clone(spelling))
+            }
+            Self::HeldToken(row, holder) => {
+                let token = Token { create_index, modify_index, ..(**row).clone() };
+                Self::HeldToken(Arc::new(token), Arc::clone(holder))
             }
             Self::Method(row) => Self::Method(Arc::new(AuthMethod { create_index, modify_index, ..(**row).clone() })),
             Self::Binding(row) => {

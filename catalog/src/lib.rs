@@ -21,6 +21,7 @@ pub mod enrolment;
 pub mod health;
 pub mod mesh;
 pub mod model;
+pub mod notification;
 pub mod query;
 pub mod replication;
 #[doc(hidden)]

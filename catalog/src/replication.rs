@@ -50,6 +50,15 @@ pub enum SharedChange {
     PutEntry(Arc<ConfigEntry>),
 }
 
+impl SharedChange {
+    /// Removes a token's holder, for a datacenter below [`HOLDER_LEVEL`](crate::command::HOLDER_LEVEL).
+    pub fn remove_holder(&mut self) {
+        if let Self::PutAcl(AclRow::HeldToken(token, _)) = self {
+            *self = Self::PutAcl(AclRow::Token(Arc::clone(token)));
+        }
+    }
+}
+
 /// The roots of a CA, without private keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Roots {

@@ -92,6 +92,7 @@ impl Command {
             | Self::SharedNode(SharedNodeCommand::Timeouts(_))
             | Self::FeatureLevel(_)
             | Self::Clock(_)
+            | Self::Announce { .. }
             | Self::Health(_)
             | Self::Bridge(..)
             | Self::Enrolment(_)

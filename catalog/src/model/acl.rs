@@ -173,12 +173,23 @@ pub struct TokenSpelling {
     pub expiry: String,
 }
 
+/// The identity behind a token of a login. Only the token's auth method and the subject identify it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Holder {
+    /// The ID that the issuer has for the holder.
+    pub subject: String,
+    /// The name to show, which the holder may have chosen.
+    pub name: String,
+    /// Whether the holder has signed in by OpenID Connect. Other logins are usually those of programs.
+    pub is_person: bool,
+}
+
 /// Lets clients exchange a credential of another system for a token.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuthMethod {
     /// Unique.
     pub name: String,
-    /// The type of the method: `jwt` or `kubernetes`.
+    /// The type of the method: `jwt`, `kubernetes` or [`Self::OIDC`].
     pub kind: String,
     /// Free text.
     pub display_name: String,
@@ -194,6 +205,11 @@ pub struct AuthMethod {
     pub create_index: Index,
     /// The entry of the log that changed it last.
     pub modify_index: Index,
+}
+
+impl AuthMethod {
+    /// The type of the methods by which people sign in.
+    pub const OIDC: &str = "oidc";
 }
 
 /// Grants permissions to the logins that match its selector.

@@ -148,7 +148,7 @@ impl Check {
     }
 
     /// Whether it is maintenance, other than an [unlisted failure](Self::unlisted_failure).
-    pub(crate) fn is_planned_maintenance(&self) -> bool {
+    pub fn is_planned_maintenance(&self) -> bool {
         self.id.is_maintenance() && !self.notes.ends_with(UNLISTED_FAILURE)
     }
 

@@ -289,6 +289,12 @@ kinds! {
     AuditLost "audit-lost" Warning "Audit log incomplete"
         "Within the last minute, a line of the [audit log](formats.md#audit-log) was lost."
         "Free some space, or repair the disk or the directory's permissions. Logging resumes automatically, but the lost lines do not return.";
+    SignInFailed "sign-in-failed" Warning "Identity provider fails"
+        "Within the last minute, a [sign-in](people.md#a-sign-in) has failed because its provider did not respond as it should."
+        "Repair the provider, or the servers' way to it. Tokens that people already have keep working.";
+    NotificationFailed "notification-failed" Warning "Notifications are not delivered"
+        "The receiver of a [`notify` block](notifications.md) does not accept a message or a heartbeat."
+        "Repair the receiver, or correct the block and run `lictor reload`. Then run `lictor operator notify -test`. The server retries every minute.";
 }
 
 #[cfg(test)]

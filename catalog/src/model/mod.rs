@@ -17,8 +17,8 @@ mod session;
 mod template;
 
 pub use acl::{
-    AclPolicy, AclRole, AuthMethod, BindingRule, Grants, NodeIdentity, Secret, ServiceIdentity, TemplatedPolicy, Token,
-    TokenSpelling,
+    AclPolicy, AclRole, AuthMethod, BindingRule, Grants, Holder, NodeIdentity, Secret, ServiceIdentity,
+    TemplatedPolicy, Token, TokenSpelling,
 };
 pub use authority::{Authority, RetiredRoot, Rotation, Signing};
 pub use autopilot::Autopilot;

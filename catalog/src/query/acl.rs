@@ -89,7 +89,7 @@ impl Linked {
         let none = Grants::default();
         let grants = match &row {
             AclRow::Role(role) => &role.grants,
-            AclRow::Token(token) | AclRow::SpelledToken(token, _) => &token.grants,
+            AclRow::Token(token) | AclRow::SpelledToken(token, _) | AclRow::HeldToken(token, _) => &token.grants,
             AclRow::Policy(_) | AclRow::Method(_) | AclRow::Binding(_) => &none,
         };
         let policies = grants.policies.iter().filter_map(|id| Some((*id, acl.policy(*id)?.name.clone()))).collect();

@@ -5,7 +5,7 @@ use super::enrolment::Enrolments;
 use super::{Outcome, Refusal, Store, Watch};
 use crate::acl::{Level, Resource, Rights, Rule};
 use crate::command::{AclCommand, AclKey, AclRow};
-use crate::model::{AclPolicy, AclRole, AuthMethod, BindingRule, Grants, Index, Secret, Token, TokenSpelling};
+use crate::model::{AclPolicy, AclRole, AuthMethod, BindingRule, Grants, Holder, Index, Secret, Token, TokenSpelling};
 use imbl::OrdMap;
 use std::fmt;
 use std::sync::Arc;
@@ -20,6 +20,7 @@ pub struct Acl {
     role_names: OrdMap<Arc<str>, Uuid>,
     pub(crate) tokens: OrdMap<Uuid, Arc<Token>>,
     pub(super) spellings: OrdMap<Uuid, Arc<TokenSpelling>>,
+    pub(super) holders: OrdMap<Uuid, Arc<Holder>>,
     digests: OrdMap<[u8; 32], Uuid>,
     /// The accessors of expiring tokens, by their expiry in Unix ms.
     expiries: OrdMap<(u64, Uuid), ()>,
@@ -137,11 +138,17 @@ impl Acl {
         self.digests.get(digest).and_then(|accessor| self.tokens.get(accessor))
     }
 
-    /// Wraps a token in an `AclRow`, together with its `TokenSpelling` if it has one.
+    /// The holder of the token with this accessor, if its login has recorded one.
+    pub fn holder(&self, accessor: Uuid) -> Option<&Arc<Holder>> {
+        self.holders.get(&accessor)
+    }
+
+    /// Wraps a token in an `AclRow`, together with its `TokenSpelling` or its `Holder`. No token has both.
     pub(crate) fn token_row(&self, token: Arc<Token>) -> AclRow {
-        match self.spellings.get(&token.accessor) {
-            Some(spelling) => AclRow::SpelledToken(token, Arc::clone(spelling)),
-            None => AclRow::Token(token),
+        match (self.spellings.get(&token.accessor), self.holder(token.accessor)) {
+            (Some(spelling), _) => AclRow::SpelledToken(token, Arc::clone(spelling)),
+            (None, Some(holder)) => AclRow::HeldToken(token, Arc::clone(holder)),
+            (None, None) => AclRow::Token(token),
         }
     }
 
@@ -219,6 +226,10 @@ impl Acl {
                 self.spellings.insert(token.accessor, spelling);
                 self.insert(AclRow::Token(token));
             }
+            AclRow::HeldToken(token, holder) => {
+                self.holders.insert(token.accessor, holder);
+                self.insert(AclRow::Token(token));
+            }
             AclRow::Method(method) => {
                 self.methods.insert(Arc::from(&*method.name), method);
             }
@@ -243,6 +254,7 @@ impl Acl {
             }
             AclKey::Token(accessor) => {
                 self.spellings.remove(accessor);
+                self.holders.remove(accessor);
                 self.remove_token(*accessor)
             }
             AclKey::Method(name) => self.methods.remove(&**name).is_some(),
@@ -250,7 +262,7 @@ impl Acl {
         }
     }
 
-    /// Removes a token, but not its `TokenSpelling`. Returns whether it existed.
+    /// Removes a token, but not its `TokenSpelling` or `Holder`. Returns whether it existed.
     fn remove_token(&mut self, accessor: Uuid) -> bool {
         let Some(token) = self.tokens.remove(&accessor) else { return false };
         self.digests.remove(&token.digest);
@@ -260,7 +272,7 @@ impl Acl {
         true
     }
 
-    /// The row with this key. A token is returned without its `TokenSpelling`.
+    /// The row with this key. A token is returned without its `TokenSpelling` or `Holder`.
     pub(super) fn get(&self, key: &AclKey) -> Option<AclRow> {
         match key {
             AclKey::Policy(id) => self.policy(*id).cloned().map(AclRow::Policy),
@@ -280,7 +292,7 @@ impl Acl {
             AclRow::Role(role) if self.role_named(&role.name).is_some_and(|other| other.id != role.id) => {
                 Err(AclRefusal::RoleNameTaken(role.name.clone()))
             }
-            AclRow::Token(token) | AclRow::SpelledToken(token, _)
+            AclRow::Token(token) | AclRow::SpelledToken(token, _) | AclRow::HeldToken(token, _)
                 if self.token_by(&token.digest).is_some_and(|other| other.accessor != token.accessor) =>
             {
                 Err(AclRefusal::SecretTaken)
@@ -406,7 +418,7 @@ impl Store {
         }
 
         let method = match row {
-            AclRow::Token(token) | AclRow::SpelledToken(token, _) => &token.method,
+            AclRow::Token(token) | AclRow::SpelledToken(token, _) | AclRow::HeldToken(token, _) => &token.method,
             AclRow::Binding(rule) => &rule.method,
             AclRow::Policy(_) | AclRow::Role(_) | AclRow::Method(_) => "",
         };

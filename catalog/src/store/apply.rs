@@ -117,6 +117,10 @@ impl Store {
                 self.apply_health(command, &mut change);
                 Outcome::Done
             }
+            Command::Announce { block, put, delete } => {
+                self.announce(block, put, delete);
+                Outcome::Done
+            }
             Command::Drain { node, service_id, reason, min_available } => {
                 self.drain(node, Check::maintenance(service_id, reason), *min_available, &mut change).into()
             }

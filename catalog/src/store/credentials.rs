@@ -33,6 +33,7 @@ impl Store {
             shared_definitions: SharedDefinitions::new(),
             authority: None,
             acme: Acme::default(),
+            announcements: store.announcements,
             mesh: Mesh {
                 rotation: None,
                 provider: None,

@@ -6,6 +6,7 @@
 mod acl;
 mod acme;
 mod admission;
+mod announcements;
 mod apply;
 mod bridge;
 mod cached;
@@ -133,6 +134,7 @@ pub struct Store {
     pub(crate) mesh: Mesh,
     pub(crate) retention: retention::Retention,
     pub(crate) acme: acme::Acme,
+    announcements: announcements::BlockAnnouncements,
     authority: Option<Arc<Authority>>,
     delays: Delays,
     autopilot: Autopilot,

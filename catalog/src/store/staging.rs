@@ -5,6 +5,7 @@
 //! them. They are dropped when the restore is committed, aborted, found damaged, replaced by another, or idle for a
 //! minute of log time.
 
+use super::announcements::BlockAnnouncements;
 use super::apply::Change;
 use super::configured_tokens::ConfiguredTokens;
 use super::patch::Patch;
@@ -16,8 +17,8 @@ use super::tables::TABLES;
 use super::{Damaged, Refusal, Store};
 use crate::acme::ACME_LEVEL;
 use crate::command::{
-    CONDITIONS_LEVEL, ENROLMENT_LEVEL, FLEET_LEVEL, HEALTH_LEVEL, JOURNAL_LEVEL, MESH_LEVEL, PROVIDER_LEVEL,
-    REPLICATION_LEVEL, RESTORE_INDEX_LEVEL, RestoreCommand, SEGMENTS_LEVEL,
+    CONDITIONS_LEVEL, ENROLMENT_LEVEL, FLEET_LEVEL, HEALTH_LEVEL, HOLDER_LEVEL, JOURNAL_LEVEL, MESH_LEVEL,
+    PROVIDER_LEVEL, REPLICATION_LEVEL, RESTORE_INDEX_LEVEL, RestoreCommand, SEGMENTS_LEVEL,
 };
 use crate::model::Index;
 use bytes::Bytes;
@@ -115,12 +116,20 @@ impl Store {
     /// As [`Self::without_staging`], with the lowest feature level that its content needs. Each release derives that level by
     /// its own rules, so only a backup that states it has the same effect in all of them.
     pub fn to_backup(&self) -> Self {
-        // Omit the tables of level 17: a restore does not need them, and a cluster below that level would refuse them.
+        let level = if self.acme.index.0 > 0 {
+            ACME_LEVEL
+        } else if !self.acl.holders.is_empty() {
+            HOLDER_LEVEL
+        } else {
+            self.feature_level.min(FLEET_LEVEL)
+        };
+        // Omit the other tables from level 17 on: a restore does not need them, and a lower level would refuse them.
         let store = Self {
             journal: self.journal.without_check_results(),
             configured_tokens: ConfiguredTokens::new(),
             shared_definitions: SharedDefinitions::new(),
-            feature_level: if self.acme.index.0 > 0 { ACME_LEVEL } else { self.feature_level.min(FLEET_LEVEL) },
+            announcements: BlockAnnouncements::new(),
+            feature_level: level,
             ..self.without_staging()
         };
         Self { feature_level: needed_level(&store), ..store }

@@ -31,7 +31,7 @@ macro_rules! field {
 /// Every table, in snapshot order. Formats never decrease along it.
 ///
 /// Formats 1 to 4 came with the feature levels 1 to 4. Later ones: 5 with level 6, 6 with 8, 7 with 9, 8 with 10, 9 with 11,
-/// 10 to 12 with 13, 13 with 14, 14 with 15, 15 with 16, 16 with 17, and 17 and 18 with 18.
+/// 10 to 12 with 13, 13 with 14, 14 with 15, 15 with 16, 16 with 17, and 17 to 19 with 18.
 pub(super) static TABLES: &[Table] = &[
     Table {
         number: 1,
@@ -525,6 +525,31 @@ pub(super) static TABLES: &[Table] = &[
         encode: |store| entries(&store.acme.rows, |out, [gateway, ..], row| encode(out, &(gateway, row))),
         decode: |store, rows| each(rows, |(gateway, row)| store.acme.insert(gateway, row)),
         on_restore: Some(|store, live| store.acme.keep(&live.acme)),
+        in_same_cluster: Keep,
+    },
+    Table {
+        number: 45,
+        name: "ACLTokenHolder",
+        format: 19,
+        header: &[],
+        len: |store| store.acl.holders.len(),
+        encode: |store| entries(&store.acl.holders, |out, accessor, row| encode(out, &(accessor, row))),
+        decode: |store, rows| each(rows, |(accessor, row)| _ = store.acl.holders.insert(accessor, row)),
+        on_restore: None,
+        in_same_cluster: KeepTrust("tokens"),
+    },
+    Table {
+        number: 46,
+        name: "Announcement",
+        format: 19,
+        header: &[],
+        len: |store| store.announcements.values().map(|rows| rows.len()).sum(),
+        encode: |store| sequence(store.announcement_rows()),
+        decode: |store, rows| {
+            each(rows, |(block, subject, cause): (String, _, _)| store.announce(&block, &[(subject, cause)], &[]))
+        },
+        // A restore does not change what the receivers have been told.
+        on_restore: Some(|store, live| store.announcements = live.announcements.clone()),
         in_same_cluster: Keep,
     },
 ];

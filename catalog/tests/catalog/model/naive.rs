@@ -94,6 +94,7 @@ impl Naive {
             | Command::Health(_)
             | Command::Bridge(..)
             | Command::SharedNode(_)
+            | Command::Announce { .. }
             | Command::Enrolment(_) => {
                 unreachable!("it has tests of its own")
             }
