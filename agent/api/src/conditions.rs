@@ -58,6 +58,8 @@ pub enum Source {
     /// The enrolments that this server has refused.
     Enrolments,
     AuditLog,
+    Notifications,
+    SignIns,
 }
 
 /// An active condition.

@@ -100,6 +100,7 @@ bodies! {
         #[schemars(with = "Span")]
         expiration_ttl: Value,
         create_time: Ignored<String>,
+        holder: Ignored<Pairs>,
         hash: Ignored<String>,
         create_index: Ignored<u64>,
         modify_index: Ignored<u64>,
@@ -117,7 +118,7 @@ bodies! {
     #[schemars(rename = "AclAuthMethodDefinition")]
     struct AuthMethodDefinition {
         name: String,
-        /// `jwt` or `kubernetes`.
+        /// `jwt`, `kubernetes` or `oidc`.
         r#type: String,
         /// `local` or `global`.
         token_locality: String,
@@ -158,6 +159,30 @@ bodies! {
         bearer_token: String,
         /// Key-value pairs that become part of the token's description.
         meta: Pairs,
+    }
+
+    /// The start of a sign-in through a browser.
+    #[schemars(rename = "AclOidcAuthUrlRequest")]
+    struct AuthUrlRequest requires "AuthMethod", "RedirectURI" {
+        auth_method: String,
+        /// One of the auth method's `AllowedRedirectURIs`.
+        #[serde(rename = "RedirectURI")]
+        redirect_uri: String,
+        /// A secret that the callback must repeat, so that a stolen code gives no token.
+        client_nonce: String,
+        /// Key-value pairs that become part of the token's description; at most 1 KiB.
+        meta: Pairs,
+    }
+
+    /// The parameters with which the provider has redirected the browser.
+    #[schemars(rename = "AclOidcCallback")]
+    struct CallbackRequest requires "AuthMethod", "State", "Code" {
+        auth_method: String,
+        state: String,
+        code: String,
+        client_nonce: String,
+        /// The parameter `iss`, or an empty string if there was none. If this field is given, it must name the provider.
+        iss: Option<String>,
     }
 
     /// A permission to check.

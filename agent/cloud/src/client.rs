@@ -1,7 +1,7 @@
 //! An HTTP client for services outside the cluster, with limits on time, size and redirects.
 
 use bytes::Bytes;
-use http::header::RETRY_AFTER;
+use http::header::{DATE, RETRY_AFTER};
 use http::{HeaderMap, Request, Response};
 use lictor_base::backoff::Backoff;
 use lictor_base::rng::Rng;
@@ -150,11 +150,7 @@ impl Client {
     }
 
     /// Sends a request, and returns the response before its body. `timeout` includes the body.
-    pub(crate) async fn open(
-        &self,
-        request: Request<Bytes>,
-        timeout: Duration,
-    ) -> Result<reqwest::Response, ClientError> {
+    pub async fn open(&self, request: Request<Bytes>, timeout: Duration) -> Result<reqwest::Response, ClientError> {
         let (head, body) = request.into_parts();
         let url = Url::parse(&head.uri.to_string()).or(Err(ClientError::Invalid))?;
         let direct = if is_local(&url) { self.direct.as_ref() } else { None };
@@ -169,8 +165,12 @@ impl Client {
     }
 }
 
-pub(crate) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    headers.get(RETRY_AFTER)?.to_str().ok()?.parse().ok().map(Duration::from_secs)
+/// The delay in a `Retry-After` header. A date counts from the response's own date.
+pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+    let text = |name| headers.get(name)?.to_str().ok();
+    let date = |name| httpdate::parse_http_date(text(name)?).ok();
+    let seconds = text(RETRY_AFTER)?.parse().ok().map(Duration::from_secs);
+    seconds.or_else(|| date(RETRY_AFTER)?.duration_since(date(DATE)?).ok())
 }
 
 async fn read(mut incoming: reqwest::Response, size_max: usize) -> Result<Response<Bytes>, ClientError> {

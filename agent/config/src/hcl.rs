@@ -235,7 +235,11 @@ impl<'a> Parser<'a, '_> {
         if let Some(outline) = &mut self.outline {
             outline.open(&key, at);
         }
-        let value = self.after_key(&key, at, depth)?;
+        let value = self.after_key(&key, at, depth).map_err(|error| match key == crate::notify::KEY {
+            // Other messages quote the text, which may be a URL or a header.
+            true => OffsetError { message: "expected KEY = VALUE, with texts in quotes".to_owned(), ..error },
+            false => error,
+        })?;
         if let Some(outline) = &mut self.outline {
             outline.close(&value);
         }

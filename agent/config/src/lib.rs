@@ -26,6 +26,7 @@ mod hcl;
 pub mod malformed;
 mod monitor;
 mod no_gossip;
+mod notify;
 mod os;
 mod position;
 mod raw;
@@ -60,6 +61,7 @@ pub use file::{BOOTSTRAP_ONCE, Format};
 pub use flags::AgentArgs;
 pub use grpc::GrpcConfig;
 pub use monitor::MonitorConfig;
+pub use notify::{NotifyConfig, NotifyFormat};
 pub use resolved::{
     AclConfig, Addresses, AgentToken, AgentTokens, BackupConfig, CheckConfig, DownPolicy, Enforcement, HttpConfig,
     JoinConfig, LeaveConfig, Limits, LogConfig, LogLevel, Ports, RaftConfig, Rate, RateLimits, Resolved, Rotation,

@@ -218,6 +218,8 @@ fn type_error(source: &Arc<str>, key: &str, want: &'static str, got: &Value) -> 
     let got = match got {
         Value::Null => "nothing".to_owned(),
         Value::Bool(_) | Value::Number(_) => got.to_string(),
+        // The text may be the URL of a webhook.
+        Value::String(_) if key == super::notify::KEY => "a text".to_owned(),
         Value::String(text) => format!("the text {text:?}"),
         Value::Array(_) => "a list".to_owned(),
         Value::Object(_) => "a block".to_owned(),
@@ -281,6 +283,10 @@ fn normalise(source: &Arc<str>, path: &str, key: Key, value: &Value) -> Result<V
                 merged.insert(inner.clone(), text.into());
             }
             Ok(Value::Object(merged))
+        }
+        // Each block keeps the name of its file, for errors.
+        Kind::Blocks if path == super::notify::KEY => {
+            Ok(parts_of("a block")?.into_iter().map(|part| serde_json::json!([&**source, part])).collect())
         }
         Kind::Blocks => Ok(parts_of("a block")?.into_iter().cloned().map(Value::Object).collect()),
         Kind::Definitions => {

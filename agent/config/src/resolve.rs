@@ -16,7 +16,7 @@ use super::shared::SharedListener;
 use super::tls::{self, TlsConfig};
 use super::unix_sockets::UnixSockets;
 use super::wan::WanConfig;
-use super::{audit, auto_config, debug, dns, rules, ui, unsupported};
+use super::{audit, auto_config, debug, dns, notify, rules, ui, unsupported};
 use crate::cluster_listeners::ClusterListeners;
 use crate::dial;
 use crate::signing::{CaConfigError, CaSettings, VAULT, provided_by};
@@ -226,6 +226,7 @@ impl Settings<'_> {
             self.raft(unused).err(),
             self.tls(server, unused).err(),
             audit::read(self).err(),
+            notify::read(self, server).err(),
             ui::read(self).err(),
             auto_config::read(self, server).err(),
         ];
@@ -534,6 +535,7 @@ pub(crate) fn resolve(raw: &Raw, dev: bool, host: &Host, mut warnings: Vec<Strin
         acl: settings.acl(),
         tls: settings.tls(server, &mut warnings)?,
         audit: audit::read(&settings)?,
+        notify: notify::read(&settings, server)?,
         auto_config: auto_config::read(&settings, server)?,
         log: settings.log()?,
         pid_file: settings.path("pid_file"),

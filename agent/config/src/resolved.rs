@@ -7,6 +7,7 @@ use super::dns::DnsConfig;
 use super::entries::MeshBootstrap;
 use super::grpc::GrpcConfig;
 use super::monitor::MonitorConfig;
+use super::notify::NotifyConfig;
 use super::shared::SharedListener;
 use super::tls::TlsConfig;
 use super::ui::UiConfig;
@@ -87,6 +88,8 @@ pub struct Resolved {
     pub acl: AclConfig,
     pub tls: TlsConfig,
     pub audit: AuditConfig,
+    /// The `notify` blocks of a server, by name.
+    pub notify: Vec<NotifyConfig>,
     pub auto_config: AutoConfig,
     pub log: LogConfig,
     pub pid_file: Option<PathBuf>,

@@ -202,7 +202,8 @@ pub(crate) fn ineffective(settings: &Settings<'_>, resolved: &Resolved) -> Vec<S
     };
     let shared_ports = Vec::from_iter(shared::enabled_ports(settings));
     let ignored_ports: &[&str] = if resolved.server { &[] } else { &shared_ports };
-    let ignored = keys.into_iter().filter(|key| settings.on(key)).chain(ignored_ports.iter().copied());
+    let notify = (!resolved.server && settings.0.get(super::notify::KEY).is_some()).then_some(super::notify::KEY);
+    let ignored = keys.into_iter().filter(|key| settings.on(key)).chain(ignored_ports.iter().copied()).chain(notify);
     let mut ineffective: Vec<String> =
         ignored.map(|key| format!("{key} is ignored: it applies only to {other_role}")).collect();
 

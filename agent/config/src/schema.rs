@@ -322,6 +322,7 @@ const TABLE: &[Row] = rows! {
     "node_meta" TextMap Works("") "Metadata of the node: up to 64 pairs.";
     "node_name" Text Works("") "Name of the node. Defaults to the host name.";
     "non_voting_server" Boolean Unused("false") "No effect. Old name of `read_replica`.";
+    "notify" Blocks Works("") "Where the servers post [notifications](notifications.md), one named block each. Not in Consul.";
     "partition" Text Unused("") "No effect. In Consul Enterprise, the agent's partition.";
     "partition_config" Anything Irrelevant("") "Partitions (Consul Enterprise).";
     "peering.enabled" Boolean Unused("true") "Peering with other clusters.";
@@ -558,6 +559,7 @@ const LIVE: &[&str] = &[
     "monitor.logins",
     "monitor.passing_threshold",
     "node_meta",
+    "notify",
     "recursors",
     "services",
     "telemetry.filter_default",

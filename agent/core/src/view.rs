@@ -108,6 +108,12 @@ pub struct Server {
 pub(crate) const SILENT_AFTER: Duration = Duration::from_secs(1);
 
 impl Server {
+    /// The server's name, or its ID while the name is unknown.
+    #[must_use]
+    pub fn label(&self) -> String {
+        if self.name.is_empty() { self.id.to_string() } else { self.name.to_string() }
+    }
+
     /// How it is, as this server sees it if it leads; `last`: the end of the leader's log. What gossip says of it, its node's own
     /// check tells.
     #[must_use]

@@ -13,6 +13,7 @@ use crate::server::tags::Own;
 use crate::view::WanView;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
+use lictor_catalog::command::FEATURE_LEVEL;
 use lictor_config::facts::Facts;
 use lictor_gossip::{
     FEDERATED_TAG, Gossip, GossipConfig, Identity, Key, KeyLengthError, Member, MemberEvent, MemberStatus, Output,
@@ -88,6 +89,7 @@ impl WanPool {
         tags.insert("role".to_owned(), "consul".to_owned());
         tags.insert("port".to_owned(), facts.config.ports.server.to_string());
         tags.insert("raft_vsn".to_owned(), "3".to_owned());
+        tags.insert("level".to_owned(), FEATURE_LEVEL.to_string());
 
         let name = format!("{}.{}", facts.node_name, facts.config.datacenter).into();
         let config = GossipConfig { coordinates: !facts.config.disable_coordinates, ..config };

@@ -21,6 +21,7 @@ pub mod dispatch;
 pub mod forward;
 pub mod host;
 pub mod monitors;
+pub mod notify;
 pub mod port;
 pub mod servers;
 pub mod state;

@@ -140,6 +140,7 @@ async fn run(host: &SimHost, task: Task, Files { peers, cache, last_boot, boot }
         Task::Timeouts => lictor_dispatch::tasks::timeouts::run(host).await,
         Task::ServerAdmission => credentials::request_admission(host).await,
         Task::GossipKeys => credentials::follow_keys(host).await,
+        Task::Notify => lictor_dispatch::tasks::notify::run(host).await,
         Task::Admission => lictor_dispatch::admission::run(host, host.state.admission()).await,
         Task::Bridge => lictor_migrate::bridge::run(host, &host.state).await,
         Task::Contacts => contacts::run(host, &host.state).await,

@@ -25,6 +25,7 @@ use lictor_core::event::Event;
 use lictor_core::unserved::Unserved;
 use lictor_core::view::{LocalView, View};
 use lictor_dispatch::host::{Attempt, Clock, Host, Machine, Operation, StateMachine, Transport};
+use lictor_dispatch::notify::state::{Delivery, DeliveryError};
 use lictor_dispatch::servers::state::Timing;
 use lictor_dispatch::state::State;
 use lictor_dispatch::tasks::dependencies::Dependencies;
@@ -33,7 +34,7 @@ use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 use uuid::Uuid;
@@ -81,11 +82,14 @@ pub(super) struct SimHost {
     pub(super) has_lost_address: AtomicBool,
     /// Whether the world charges servers for CPU time.
     pub(super) is_charged: AtomicBool,
+    pub(super) chat: OnceLock<Arc<Mutex<crate::chat::Chat>>>,
     poll_state: Mutex<PollState>,
 }
 
 /// The process as its tasks see it during one poll, and their requests.
 struct PollState {
+    /// The world's time, which no task sees.
+    world_now: u64,
     now: Instant,
     unix_ms: u64,
     cluster: Option<Uuid>,
@@ -103,6 +107,7 @@ struct PollState {
 impl SimHost {
     pub(super) fn new(facts: Arc<Facts>, thresholds: Thresholds, rng: Rng) -> Self {
         let poll_state = PollState {
+            world_now: 0,
             now: Instant::default(),
             unix_ms: 0,
             cluster: None,
@@ -136,6 +141,7 @@ impl SimHost {
             subscriptions: Arc::default(),
             has_lost_address: AtomicBool::new(false),
             is_charged: AtomicBool::new(false),
+            chat: OnceLock::new(),
             poll_state: Mutex::new(poll_state),
         }
     }
@@ -152,8 +158,9 @@ impl SimHost {
     }
 
     /// Copies the process's clock and views before a task is polled.
-    pub(super) fn refresh(&self, now: Instant, unix_ms: u64, process: &Process) {
+    pub(super) fn refresh(&self, world_now: u64, now: Instant, unix_ms: u64, process: &Process) {
         let mut poll_state = self.poll_state();
+        poll_state.world_now = world_now;
         poll_state.now = now;
         poll_state.unix_ms = unix_ms;
         poll_state.cluster = process.hello.cluster;
@@ -329,6 +336,11 @@ impl StateMachine for SimHost {
 }
 
 impl Transport for SimHost {
+    async fn deliver(&self, delivery: Delivery<'_>) -> Result<(), DeliveryError> {
+        let time = self.poll_state().world_now;
+        self.chat.get().map_or(Ok(()), |chat| lock(chat).receive(delivery, &self.view().store, time))
+    }
+
     async fn exchange(&self, request: RpcRequest) -> Result<RpcResponse, RpcError> {
         let RpcRequest { to, path, body, timeout } = request;
         let (server, _connection) = self.connect(to).await?;

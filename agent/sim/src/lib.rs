@@ -15,6 +15,7 @@
 mod applications;
 mod background;
 mod bug;
+mod chat;
 mod client;
 mod clock;
 mod connection;

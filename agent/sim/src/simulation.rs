@@ -1,5 +1,5 @@
-//! A simulation run has three phases: random faults are injected while clients send requests, then the faults end and
-//! the cluster must recover, and last one fault is held (`held`).
+//! A simulation run has four phases. Random faults are injected while clients send requests. Then the faults end, and
+//! the cluster must recover. Then one fault is held (`held`). Last, the notifications must become current (`chat`).
 
 use super::applications::Applications;
 use super::bug::Bug;
@@ -65,6 +65,7 @@ impl Plan {
         let mut world = World::new(Setup { bug: self.bug, consensus, session_ttl_exact, ..setup });
         // Turn the brake on in half of the clusters that are large enough for a mass failure.
         world.mass_failure_brake = self.seed.is_multiple_of(20);
+        world.add_unreliable_chat();
         // Three of eleven client agents have no gossip, and half of those are behind a load balancer.
         for (number, node) in (0..).zip(&mut world.nodes) {
             node.gossips = node.server || (self.seed % 11 + 4 * number) % 11 >= 3;
@@ -98,6 +99,7 @@ impl Plan {
         sim.run_faults(self.rage);
         sim.run_recovery();
         sim.run_held_fault();
+        sim.run_quiet_phase();
         sim
     }
 }
@@ -321,6 +323,9 @@ impl Simulation {
         self.note("calm".to_owned());
         self.heal();
         self.world.discovery.deployers.clear();
+        if let Some(mut chat) = self.world.chat() {
+            chat.failures = 0;
+        }
         if let Some(applications) = &mut self.world.discovery.applications {
             applications.are_replaced = false;
         }

@@ -157,10 +157,11 @@ impl World {
     fn poll(&mut self, node: usize, number: u64) {
         let now = self.nodes[node].local_now(self.now);
         let unix_ms = self.nodes[node].unix_ms(self.now);
+        let world_now = self.now;
         let Some(process) = self.process_mut(node) else { return };
         let Some(mut task) = process.tasks.remove(&number) else { return };
         task.is_queued = false;
-        process.host.refresh(now, unix_ms, process);
+        process.host.refresh(world_now, now, unix_ms, process);
         let polled = task.future.as_mut().poll(&mut Context::from_waker(&task.waker));
         let requests = process.host.take_requests();
         let events = process.host.take_events();

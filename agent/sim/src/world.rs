@@ -1,6 +1,7 @@
 //! The simulated cluster: its clock, its queue of events, and the turns of each node's agent.
 
 use super::bug::{self, Bug};
+use super::chat::Chat;
 use super::clock::Clock;
 use super::connection::BALANCER;
 use super::cpu::Costs;
@@ -30,8 +31,8 @@ use lictor_core::event::{Event, Lane};
 use lictor_gossip::Member;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
 
 pub const MS: u64 = 1_000_000;
 pub const SECOND: u64 = 1_000 * MS;
@@ -174,6 +175,8 @@ pub struct World {
     /// Whether ACLs and certificates are in use.
     pub(super) production: bool,
     pub(super) discovery: Discovery,
+    /// The receiver of the servers' notifications, if they have a `notify` block.
+    pub(super) chat: Option<Arc<Mutex<Chat>>>,
     pub(super) traffic: Traffic,
     pub(super) links: super::federation::Links,
     /// Nodes behind a firewall that admits only the answers to their own TCP requests.
@@ -220,6 +223,7 @@ impl World {
             mass_failure_brake: false,
             production: false,
             discovery: Discovery::new(setup.seed),
+            chat: None,
             traffic: Traffic::default(),
             links: super::federation::Links::default(),
             firewalled: BTreeSet::new(),
@@ -429,6 +433,7 @@ impl World {
         facts.config.join.retry_join =
             self.nodes[node].retry_join.clone().unwrap_or_else(|| self.default_retry_join(node));
         facts.config.mass_failure_brake = self.mass_failure_brake;
+        facts.config.notify.extend(self.chat().map(|chat| chat.block.clone()));
         if let Err(problem) = self.nodes[node].start(facts, now, rng, &mut self.logs, node) {
             self.trace.text(&problem);
             self.observe(node, Observation::Dead(problem));
@@ -443,6 +448,9 @@ impl World {
         if let Some(process) = self.process(node).filter(|_| self.costs.is_some()) {
             process.host.is_charged.store(true, Ordering::Relaxed);
             self.charge_upkeep(node);
+        }
+        if let Some((process, chat)) = self.process(node).zip(self.chat.clone()) {
+            process.host.chat.get_or_init(|| chat);
         }
         self.schedule_turn(node);
         self.start_wan_tasks(node);

@@ -21,7 +21,7 @@ const LAYERS: [(&str, Layers); 4] = [
             &["sync::registration", "wan::replication"],
             &["tasks", "port"],
             &["dispatch"],
-            &["bridge", "cache", "monitors"],
+            &["bridge", "cache", "monitors", "notify"],
             &["dispatch::client"],
             &["wan"],
             &["sync"],

@@ -4,6 +4,7 @@
 //! than [`FETCH_INTERVAL`] after it.
 
 use super::keys::{KeySet, KeySetError};
+use super::oidc::provider::{EndpointError, Provider};
 use super::transport::{Endpoint, Request, RequestError, Transport, fetch, fetch_json};
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
@@ -25,6 +26,8 @@ pub enum KeySource {
     Jwks(Endpoint),
     /// An OpenID provider, whose configuration document names the key set.
     Discovery(Endpoint),
+    /// As `Discovery`, for a provider at which people sign in. Its document must also name usable endpoints.
+    SignIn(Endpoint),
 }
 
 /// Why keys could not be fetched.
@@ -38,6 +41,16 @@ pub enum FetchError {
     Issuer(String),
     #[error("the provider's configuration has no jwks_uri")]
     NoKeySet,
+    #[error(transparent)]
+    Endpoint(#[from] EndpointError),
+}
+
+/// What an issuer publishes.
+#[derive(Debug)]
+pub(super) struct Publication {
+    pub(super) keys: KeySet,
+    /// The endpoints of a [`KeySource::SignIn`].
+    pub(super) provider: Option<Provider>,
 }
 
 impl KeySource {
@@ -45,29 +58,33 @@ impl KeySource {
     pub const fn fields(&self) -> (&'static str, &'static str) {
         match self {
             Self::Jwks(_) => ("JWKSURL", "JWKSCACert"),
-            Self::Discovery(_) => ("OIDCDiscoveryURL", "OIDCDiscoveryCACert"),
+            Self::Discovery(_) | Self::SignIn(_) => ("OIDCDiscoveryURL", "OIDCDiscoveryCACert"),
         }
     }
 
     pub(super) const fn endpoint(&self) -> &Endpoint {
-        let (Self::Jwks(endpoint) | Self::Discovery(endpoint)) = self;
+        let (Self::Jwks(endpoint) | Self::Discovery(endpoint) | Self::SignIn(endpoint)) = self;
         endpoint
     }
 
-    pub(super) async fn fetch(&self, transport: &dyn Transport) -> Result<KeySet, FetchError> {
-        let get = |endpoint| Request { endpoint, token: None, body: None };
+    pub(super) async fn fetch(&self, transport: &dyn Transport) -> Result<Publication, FetchError> {
+        let mut provider = None;
         let endpoint = match self {
             Self::Jwks(endpoint) => endpoint.clone(),
-            Self::Discovery(provider) => {
-                let document = fetch_json(transport, get(provider.below("/.well-known/openid-configuration"))).await?;
-                let issuer = document["issuer"].as_str().unwrap_or_default();
-                if issuer != provider.url {
-                    return Err(FetchError::Issuer(issuer.chars().take(200).collect()));
+            Self::Discovery(issuer) | Self::SignIn(issuer) => {
+                let request = Request::get(issuer.below("/.well-known/openid-configuration"));
+                let document = fetch_json(transport, request).await?;
+                let named = document["issuer"].as_str().unwrap_or_default();
+                if named != issuer.url {
+                    return Err(FetchError::Issuer(named.chars().take(200).collect()));
                 }
-                provider.at(document["jwks_uri"].as_str().ok_or(FetchError::NoKeySet)?.to_owned())
+                if matches!(self, Self::SignIn(_)) {
+                    provider = Some(Provider::read(issuer, &document)?);
+                }
+                issuer.at(document["jwks_uri"].as_str().ok_or(FetchError::NoKeySet)?.to_owned())
             }
         };
-        Ok(KeySet::from_jwks(&fetch(transport, get(endpoint)).await?)?)
+        Ok(Publication { keys: KeySet::from_jwks(&fetch(transport, Request::get(endpoint)).await?)?, provider })
     }
 }
 
@@ -81,7 +98,7 @@ pub(super) struct KeyCache(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     /// The newest keys, and when they arrived.
-    keys: Option<(Arc<KeySet>, Instant)>,
+    keys: Option<(Arc<Publication>, Instant)>,
     /// When the last fetch for a login ended.
     attempted: Option<Instant>,
     /// Why the last fetch failed, if it did.
@@ -94,14 +111,14 @@ impl KeyCache {
         lock(&self.0)
     }
 
-    pub(super) fn store(&self, keys: KeySet, now: Instant) {
+    pub(super) fn store(&self, keys: Publication, now: Instant) {
         let mut state = self.lock();
         state.keys = Some((Arc::new(keys), now));
         state.failure = None;
     }
 
     /// The cached keys, even if the last fetch failed; `None` once they are older than `STALE_MAX`.
-    pub(super) fn keys(&self, now: Instant) -> Option<Arc<KeySet>> {
+    pub(super) fn keys(&self, now: Instant) -> Option<Arc<Publication>> {
         self.lock().keys.clone().filter(|(_, fetched)| now.since(*fetched) < STALE_MAX).map(|(keys, _)| keys)
     }
 

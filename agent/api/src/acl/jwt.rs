@@ -2,11 +2,13 @@
 
 use super::jwks::{KeySource, STALE_MAX};
 use super::keys::{KeySet, Signed};
+use super::method::holder;
 use super::transport::Endpoint;
 use crate::ca::pem;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use lictor_base::json::{BadField, Object};
+use lictor_catalog::model::Holder;
 use rcgen::PublicKeyData as _;
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
@@ -106,6 +108,8 @@ pub struct Claims {
     pub values: BTreeMap<String, String>,
     #[serde(rename = "list")]
     pub lists: BTreeMap<String, Vec<String>>,
+    #[serde(skip)]
+    pub(super) holder: Option<Holder>,
 }
 
 /// A well-formed token, not yet verified.
@@ -238,6 +242,21 @@ impl JwtValidator {
         self.source.as_ref()
     }
 
+    /// The validator for the ID tokens of the provider at which people sign in.
+    pub(super) fn for_sign_in(self, issuer: Endpoint, client_id: &str) -> Self {
+        let audiences = if self.audiences.is_empty() { vec![client_id.to_owned()] } else { self.audiences };
+        Self { source: Some(KeySource::SignIn(issuer)), audiences, ..self }
+    }
+
+    /// Whether a mapping uses this top-level claim, or a part of it.
+    pub(super) fn maps(&self, claim: &str) -> bool {
+        let is_used = |path: &String| match path.strip_prefix('/') {
+            Some(pointer) => pointer.split('/').next() == Some(claim),
+            None => path == claim,
+        };
+        self.values.keys().chain(self.lists.keys()).any(is_used)
+    }
+
     pub(super) const fn cache_duration(&self) -> Duration {
         self.cache_duration
     }
@@ -247,6 +266,7 @@ impl JwtValidator {
         Claims {
             values: self.values.values().map(|name| (name.clone(), String::new())).collect(),
             lists: self.lists.values().map(|name| (name.clone(), Vec::new())).collect(),
+            holder: None,
         }
     }
 
@@ -256,7 +276,7 @@ impl JwtValidator {
         if !jwt.is_signed_by(&self.keys) {
             return Err(JwtError::Signature);
         }
-        self.check(&jwt, unix_s)
+        self.map_claims(&self.check(&jwt, unix_s)?)
     }
 
     /// Parses a token, and checks what needs no key.
@@ -270,13 +290,13 @@ impl JwtValidator {
     /// The issuer, if its keys are found by OpenID discovery.
     fn provider(&self) -> Option<&str> {
         match &self.source {
-            Some(KeySource::Discovery(provider)) => Some(&provider.url),
+            Some(KeySource::Discovery(provider) | KeySource::SignIn(provider)) => Some(&provider.url),
             Some(KeySource::Jwks(_)) | None => None,
         }
     }
 
-    /// Checks the claims of a token whose signature has been verified.
-    pub(super) fn check(&self, jwt: &Jwt<'_>, unix_s: u64) -> Result<Claims, JwtError> {
+    /// Checks the claims of a token whose signature has been verified, and returns all of them.
+    pub(super) fn check(&self, jwt: &Jwt<'_>, unix_s: u64) -> Result<Value, JwtError> {
         let claims = decode_json(jwt.payload)?;
         let bound = Some(self.issuer.as_str()).filter(|issuer| !issuer.is_empty());
         // Google's ID tokens may name their issuer without `https://`.
@@ -288,7 +308,7 @@ impl JwtValidator {
         }
         self.check_time(&claims, i64::try_from(unix_s).unwrap_or(i64::MAX))?;
         self.check_audience(&claims)?;
-        self.map_claims(&claims)
+        Ok(claims)
     }
 
     fn check_time(&self, claims: &Value, now: i64) -> Result<(), JwtError> {
@@ -347,7 +367,7 @@ impl JwtValidator {
 
     /// Extracts the mapped claims under their configured names. A claim that cannot be converted is an error, because
     /// omitting it would satisfy a negated selector.
-    fn map_claims(&self, claims: &Value) -> Result<Claims, JwtError> {
+    pub(super) fn map_claims(&self, claims: &Value) -> Result<Claims, JwtError> {
         let claim = |path: &str| {
             let found = if path.starts_with('/') { claims.pointer(path) } else { claims.get(path) };
             found.filter(|value| !value.is_null())
@@ -359,7 +379,7 @@ impl JwtValidator {
             Value::Null | Value::Array(_) | Value::Object(_) => None,
         };
 
-        let mut named = Claims::default();
+        let mut named = Claims { holder: holder_of(claims), ..Claims::default() };
         for (path, name) in &self.values {
             let Some(value) = claim(path) else { continue };
             named.values.insert(name.clone(), text(value).ok_or_else(|| JwtError::Value(path.clone()))?);
@@ -372,6 +392,18 @@ impl JwtValidator {
         }
         Ok(named)
     }
+}
+
+/// The holder that these claims describe. An e-mail address names it only if the issuer has verified that address.
+fn holder_of(claims: &Value) -> Option<Holder> {
+    let text = |name: &str| claims[name].as_str().filter(|text| !text.is_empty());
+    // Amazon Cognito sends the flag as a string.
+    let is_verified = claims["email_verified"] == true || claims["email_verified"] == "true";
+    let email = if is_verified { text("email") } else { None };
+    let name = email.or_else(|| text("preferred_username"));
+    let number = claims["sub"].as_number().map(ToString::to_string);
+    let subject = text("sub").or(number.as_deref()).or(name)?;
+    Some(holder(subject, name.unwrap_or(subject)))
 }
 
 /// A configured leeway in seconds: zero selects the default, and a negative value means none.

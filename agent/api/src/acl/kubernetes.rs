@@ -58,6 +58,9 @@ pub struct ServiceAccount {
     pub(super) namespace: String,
     pub(super) name: String,
     pub(super) uid: String,
+    /// The user name in Kubernetes, which no annotation changes.
+    #[serde(skip)]
+    pub(super) user: String,
 }
 
 /// An API server, and the token with which lictor calls it.
@@ -144,12 +147,13 @@ impl Kubernetes {
             namespace: namespace.to_owned(),
             name: text(&account["metadata"]["annotations"][NAME_ANNOTATION], NAME_ANNOTATION, name)?,
             uid: text(&status["user"]["uid"], "uid", "")?,
+            user: user.to_owned(),
         })
     }
 
     fn request(&self, path: &str, body: Option<&Value>) -> Request {
-        let body = body.map(|body| body.to_string().into());
-        Request { endpoint: self.endpoint.below(path), token: Some(self.reviewer.clone()), body }
+        let body = body.map(|body| ("application/json", body.to_string().into()));
+        Request { body, ..Request::get(self.endpoint.below(path)) }.with_bearer(self.reviewer.reveal())
     }
 }
 

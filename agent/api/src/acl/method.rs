@@ -2,21 +2,27 @@
 
 use super::jwt::{Claims, JwtConfigError, JwtValidator};
 use super::kubernetes::{Kubernetes, KubernetesConfigError, ServiceAccount};
-use lictor_catalog::model::AuthMethod;
+use super::oidc::{OidcConfigError, OidcMethod};
+use lictor_catalog::model::{AuthMethod, Holder};
 use serde::Serialize;
 use serde_json::Value;
+
+/// Maximum length of a holder's subject or name in bytes, which is that of a subject in OpenID Connect.
+pub(super) const HOLDER_MAX: usize = 255;
 
 /// Why an auth method cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum AuthMethodError {
-    #[error("Type should be one of: [jwt kubernetes]")]
+    #[error("Type should be one of: [jwt kubernetes oidc]")]
     Type,
-    #[error("the type \"aws-iam\" is not supported by lictor: use jwt or kubernetes")]
+    #[error("the type \"aws-iam\" is not supported by lictor: use jwt, kubernetes or oidc")]
     AwsIam,
     #[error(transparent)]
     Jwt(#[from] JwtConfigError),
     #[error(transparent)]
     Kubernetes(#[from] KubernetesConfigError),
+    #[error(transparent)]
+    Oidc(#[from] OidcConfigError),
 }
 
 /// Checks that lictor can use an auth method of this type and `Config`. Its URLs are not contacted.
@@ -27,11 +33,12 @@ pub fn check_method(kind: &str, config: &Value) -> Result<(), AuthMethodError> {
     Validator::new(kind, config).map(drop)
 }
 
-/// How an auth method validates bearer tokens.
+/// How an auth method validates logins.
 #[derive(Debug)]
 pub enum Validator {
     Jwt(Box<JwtValidator>),
     Kubernetes(Kubernetes),
+    Oidc(Box<OidcMethod>),
 }
 
 impl Validator {
@@ -39,6 +46,7 @@ impl Validator {
         match kind {
             "jwt" => Ok(Self::Jwt(Box::new(JwtValidator::parse(config)?))),
             "kubernetes" => Ok(Self::Kubernetes(Kubernetes::parse(config)?)),
+            AuthMethod::OIDC => Ok(Self::Oidc(Box::new(OidcMethod::parse(config)?))),
             "aws-iam" => Err(AuthMethodError::AwsIam),
             _ => Err(AuthMethodError::Type),
         }
@@ -52,6 +60,7 @@ impl Validator {
     pub(crate) fn blank(&self) -> Identity {
         match self {
             Self::Jwt(trust) => Identity::Jwt(trust.blank()),
+            Self::Oidc(method) => Identity::Jwt(method.id_tokens.blank()),
             Self::Kubernetes(_) => Identity::Kubernetes { serviceaccount: ServiceAccount::default() },
         }
     }
@@ -66,6 +75,14 @@ pub enum Identity {
 }
 
 impl Identity {
+    /// The holder of the login's token; `None` if no claim identifies one.
+    pub(crate) fn holder(&self) -> Option<Holder> {
+        match self {
+            Self::Jwt(claims) => claims.holder.clone(),
+            Self::Kubernetes { serviceaccount } => Some(holder(&serviceaccount.user, &serviceaccount.user)),
+        }
+    }
+
     /// The value of a variable in a bind name, such as `value.team` or `serviceaccount.name`.
     pub(crate) fn variable(&self, name: &str) -> Option<&str> {
         match (self, name) {
@@ -76,4 +93,9 @@ impl Identity {
             (Self::Kubernetes { .. }, _) => None,
         }
     }
+}
+
+pub(super) fn holder(subject: &str, name: &str) -> Holder {
+    let [subject, name] = [subject, name].map(|text| text[..text.floor_char_boundary(HOLDER_MAX)].to_owned());
+    Holder { subject, name, is_person: false }
 }

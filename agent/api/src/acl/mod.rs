@@ -13,6 +13,7 @@ pub mod keys;
 mod kubernetes;
 mod method;
 mod needs;
+pub mod oidc;
 mod outcome;
 mod resolver;
 pub mod rules;

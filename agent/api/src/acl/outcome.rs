@@ -44,7 +44,9 @@ pub fn generate_ids(command: &mut AclCommand, next: impl Fn() -> Uuid) {
         }
         AclRow::Role(role) if role.id.is_nil() => *role = Arc::new(AclRole { id: next(), ..(**role).clone() }),
         AclRow::Binding(rule) if rule.id.is_nil() => *rule = Arc::new(BindingRule { id: next(), ..(**rule).clone() }),
-        AclRow::Token(token) | AclRow::SpelledToken(token, _) => generate_token_ids(token, next),
+        AclRow::Token(token) | AclRow::SpelledToken(token, _) | AclRow::HeldToken(token, _) => {
+            generate_token_ids(token, next)
+        }
         AclRow::Policy(_) | AclRow::Role(_) | AclRow::Binding(_) | AclRow::Method(_) => {}
     }
 }

@@ -20,8 +20,8 @@ pub const RESPONSE_MAX: usize = 1 << 20;
 pub trait Transport: Debug + Send + Sync {
     /// Sends a request, and returns the status and body of the response or the cause of the failure.
     ///
-    /// It must keep to [`REQUEST_TIMEOUT`] and [`RESPONSE_MAX`], and follow no redirect if the request has a token. The
-    /// cause is shown to anonymous callers, so it must quote nothing of the request.
+    /// It must keep to [`REQUEST_TIMEOUT`] and [`RESPONSE_MAX`], and follow no redirect if the request has credentials
+    /// or a body. The cause is shown to anonymous callers, so it must quote nothing of the request.
     fn send(&self, request: Request) -> BoxFuture<'_, Result<(u16, Bytes), BoxError>>;
 
     /// Runs a task to its end, even if the login that started it is cancelled.
@@ -39,10 +39,20 @@ pub trait Transport: Debug + Send + Sync {
 #[derive(Debug)]
 pub struct Request {
     pub endpoint: Endpoint,
-    /// For the `Authorization` header.
-    pub token: Option<Secret>,
-    /// JSON to post; `None` for a GET.
-    pub body: Option<Secret>,
+    /// The value of the `Authorization` header.
+    pub authorization: Option<Secret>,
+    /// The media type and the content to post; `None` for a GET.
+    pub body: Option<(&'static str, Secret)>,
+}
+
+impl Request {
+    pub(super) const fn get(endpoint: Endpoint) -> Self {
+        Self { endpoint, authorization: None, body: None }
+    }
+
+    pub(super) fn with_bearer(self, token: &str) -> Self {
+        Self { authorization: Some(format!("Bearer {token}").into()), ..self }
+    }
 }
 
 /// A URL, and the CAs that verify its server.
@@ -86,9 +96,14 @@ pub enum RequestError {
     Syntax,
 }
 
+/// The status and the body of the response.
+pub(super) async fn send(transport: &dyn Transport, request: Request) -> Result<(u16, Bytes), RequestError> {
+    transport.send(request).await.map_err(|cause| RequestError::Transport(cause.to_string()))
+}
+
 /// The body of a successful response.
 pub(super) async fn fetch(transport: &dyn Transport, request: Request) -> Result<Bytes, RequestError> {
-    match transport.send(request).await.map_err(|cause| RequestError::Transport(cause.to_string()))? {
+    match send(transport, request).await? {
         (200..300, body) => Ok(body),
         (status, _) => Err(RequestError::Status(status)),
     }

@@ -8,7 +8,7 @@ pub mod subscription;
 pub use lictor_core::act::AgentAction;
 pub use params::Params;
 
-use crate::acl::{KeySource, Permissions};
+use crate::acl::{KeySource, Permissions, oidc};
 use bytes::Bytes;
 use filter::Filter;
 use lictor_catalog::model::{AuthMethod, NodeName, Secret};
@@ -272,6 +272,8 @@ pub enum Form {
     BoundGateway,
     /// What API gateways publish for this service (`internal/ui/publications`).
     Publications(String),
+    /// With the holders of all logins, and not only of people (`?holder`).
+    Holders,
 }
 
 /// How rows are encoded. Equal queries with equal encodings have equal bytes at the same index.
@@ -462,10 +464,14 @@ pub struct Login {
     pub meta: BTreeMap<String, String>,
 }
 
-/// A write that depends on a response from the issuer of an auth method.
+/// A request that depends on a response from the issuer of an auth method.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Verification {
     Login(Login),
+    /// The first step of a sign-in by this method, which writes nothing.
+    AuthUrl(Arc<AuthMethod>, oidc::Start),
+    /// The second step of a sign-in.
+    Callback(Arc<AuthMethod>, oidc::Callback),
     /// The command stores an auth method, if its keys can be fetched.
     Method(KeySource, Box<Command>),
 }
@@ -492,6 +498,10 @@ pub enum Composite {
     Bridge,
     /// Deregisters this instance, also at its agent; at the leader.
     Removal(Arc<lictor_catalog::Service>),
+    /// Searches the audit logs of all servers.
+    Audit,
+    /// Has every server send a test message for each of its `notify` blocks.
+    NotificationTest,
 }
 
 /// A response about several datacenters.

@@ -1,11 +1,11 @@
 //! `/v1/operator/...`: inspecting and changing the cluster.
 
 use super::{Context, options, wire};
-use crate::call::{AgentAction, Call, Method, Plan, Reply};
+use crate::call::{AgentAction, Call, Composite, Method, Plan, Reply};
 use lictor_core::upgrade::UpgradeOrder;
 use lictor_core::view::Server;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 #[derive(JsonSchema, Serialize)]
@@ -49,6 +49,29 @@ pub(crate) fn raft_configuration(context: &Context<'_>, call: &Call, _: &str) ->
     let servers = context.view.servers.iter().map(Peer::from).collect();
     let configuration = Configuration { servers, index: context.view.applied.0 };
     Ok(Plan::Answer(wire::reply(context, call, &configuration)))
+}
+
+/// The result of a test message from one server.
+#[derive(Debug, JsonSchema, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct NotificationTest {
+    pub node: String,
+    /// The name of the `notify` block; empty if the server has tested none.
+    pub block: String,
+    /// Why the test has failed; empty if it has passed.
+    pub error: String,
+}
+
+/// Searches the audit logs of all servers.
+pub(crate) fn audit(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
+    Ok(Plan::Composite(Box::new(Composite::Audit)))
+}
+
+/// Has every server send a test message for each `notify` block.
+pub(crate) fn test_notifications(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    options::here(context, call)?;
+    Ok(Plan::Composite(Box::new(Composite::NotificationTest)))
 }
 
 /// Removes a server from the configuration, given by `?id=` or `?address=`.

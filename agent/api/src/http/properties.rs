@@ -55,6 +55,10 @@ pub enum Property {
     IgnoresDc,
     /// The request goes to the primary datacenter. For tokens, the command decides instead.
     AtPrimary,
+    /// The request goes to the primary datacenter, unless this one has an `oidc` auth method for it.
+    SignIn,
+    /// The request exchanges a credential for a token, so the audit log takes any failure for a denial.
+    Login,
     /// During a live migration from Consul, reads and writes go to Consul.
     InConsul,
     /// During a live migration, a write goes to Consul, and its result is copied to lictor.

@@ -36,6 +36,7 @@ mod bounded;
 pub mod credentials;
 pub mod leader;
 pub mod monitor;
+pub mod operator;
 pub mod refresh;
 pub mod request;
 pub mod restore;

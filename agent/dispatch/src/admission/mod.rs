@@ -225,6 +225,7 @@ pub(crate) const fn class_of_command(command: &Command) -> Class {
         | Command::SharedNode(_)
         | Command::Session(_)
         | Command::Autopilot { .. }
+        | Command::Announce { .. }
         | Command::Restore(_) => Class::Health,
         Command::Coordinate(_) | Command::Depend { .. } | Command::Conditions { .. } => Class::Background,
         _ => Class::Write,

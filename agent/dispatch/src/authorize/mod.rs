@@ -214,7 +214,8 @@ pub(crate) fn authorize_node_write<H: Host>(
     require_write(host, view, secret, Resource::Node, view.store.node(node).map_or(node, |row| &row.name))
 }
 
-fn require_write<H: Host>(
+/// Checks in this server's state that a token may write a resource.
+pub(crate) fn require_write<H: Host>(
     host: &H,
     view: &View,
     secret: &str,

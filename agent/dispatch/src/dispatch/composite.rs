@@ -1,7 +1,7 @@
 //! Responses that an agent makes from its own state and a read of the catalog: a proxy's registration with its central
 //! defaults, and the authorization of a connection.
 
-use super::topics;
+use super::{operator, topics};
 use crate::dispatch;
 use crate::forward::RequestContext;
 use crate::host::{Attempt, Host, sleep, unless, with_timeout};
@@ -49,6 +49,8 @@ pub(super) async fn respond<H: Host>(
         }
         Composite::Reports => return crate::monitors::reports::respond(host, request, caller),
         Composite::Traffic => return crate::monitors::traffic::respond(host, request, caller),
+        Composite::Audit => Box::pin(operator::search_all(host, request)).await,
+        Composite::NotificationTest => Box::pin(operator::test_all(host, request)).await,
         Composite::Votes => crate::monitors::leader::list(host, request.call, caller),
         Composite::Proxy { read, required } => proxy(host, request, *read, required).await,
         Composite::Authorization { source, destination } => {

@@ -11,11 +11,13 @@
 //!
 //! - `read` executes reads, and `blocking` moves a blocking query when its server is no longer current.
 //! - `write` executes commands and actions. `invitations` and `verify` add steps to some writes.
-//! - `composite` executes plans of several steps, some of them in `ca`, `removal`, `topics` and `keys`.
-//! - `leaves`, `readiness`, `shared` and `troubles` each serve a few special routes.
+//! - `composite` executes plans of several steps, some of them in `ca`, `operator`, `removal`, `topics` and `keys`.
+//! - `leaves`, `readiness`, `shared` and `troubles` each serve a few special routes. `alerts` selects the
+//!   troubles that need attention.
 //!
 //! With `translate_wan_addrs`, `translate` then gives the rows of other datacenters their WAN addresses.
 
+pub mod alerts;
 mod blocking;
 pub(crate) mod ca;
 pub(crate) mod client;
@@ -23,6 +25,7 @@ mod composite;
 mod invitations;
 pub(crate) mod keys;
 pub mod leaves;
+pub(crate) mod operator;
 mod read;
 mod readiness;
 mod removal;
@@ -162,19 +165,28 @@ fn with_discovery_max_stale<H: Host>(host: &H, route: &Route, call: &Call) -> Op
 
 /// Responds to a request that another agent forwarded.
 pub(crate) async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded, batched: bool) -> Answered {
-    let Forwarded { call, hops, budget_ms } = forwarded;
+    let line = host.begin_audit_line(&forwarded.call);
+    let mut answered = answer_forwarded(host, &forwarded, batched).await;
+    if let Some(line) = line {
+        line.finish(if let Answered::Reply(reply) = &mut answered { Some(reply) } else { None });
+    }
+    answered
+}
+
+async fn answer_forwarded<H: Host>(host: &H, forwarded: &Forwarded, batched: bool) -> Answered {
+    let Forwarded { ref call, hops, budget_ms } = *forwarded;
     // A blocking query would hold up its batch.
     if batched && call.params.has("index") {
         return Answered::Unserved(Unserved::Busy);
     }
 
     let rewritten;
-    let request = match routes::find(host.facts(), &call) {
+    let request = match routes::find(host.facts(), call) {
         Found::Answer(reply) => return Answered::Reply(reply),
         Found::Route(route, _) if route.served_by == ServedBy::Agent && !wan::accepts_forwarded(host, route) => {
             return Answered::Reply(Reply::text(403, NOT_FORWARDED));
         }
-        Found::Route(route, _) if !accepts_body(host, &call, route.body) => {
+        Found::Route(route, _) if !accepts_body(host, call, route.body) => {
             let refusal = answer::too_large(call.body.len(), route.body, host.facts());
             return Answered::Reply(client::with_age(host, refusal));
         }
@@ -182,8 +194,8 @@ pub(crate) async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded, bat
             let secret = call.secret().to_owned();
             let begun = host.now();
             let deadline = deadline(host, budget_ms);
-            rewritten = wan::rewritten(host, route, &call);
-            let call = rewritten.as_deref().unwrap_or(&call);
+            rewritten = wan::rewritten(host, route, call);
+            let call = rewritten.as_deref().unwrap_or(call);
             RequestContext { call, route, rest, secret, hops, begun, deadline, batched }
         }
     };

@@ -16,11 +16,12 @@ use lictor_api::http::meta::{KNOWN_LEADER, ResponseKind, ResponseMeta};
 use lictor_api::http::route::Route;
 use lictor_api::http::routes::{self, Found};
 use lictor_api::http::wire::{self, ServiceHealth, WireTrouble};
-use lictor_api::http::{self, Context, reports};
+use lictor_api::http::{self, reports};
 use lictor_catalog::acl::{Access, RecordingAuthorizer, Resource};
 use lictor_catalog::model::{Condition, ConditionKind, folded};
 use lictor_catalog::{AllowAll, Authorizer, Query, Rows};
-use lictor_core::view::LocalView;
+use lictor_config::facts::Facts;
+use lictor_core::view::{LocalView, View};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -85,8 +86,7 @@ async fn serve_plainly<H: Host>(host: &H, call: &Call, route: &'static Route) ->
 }
 
 /// The troubles that the leader lists for a token that may read everything. `active` are the leader's own conditions.
-pub fn at_leader(context: &Context<'_>, active: &[Active]) -> Vec<WireTrouble> {
-    let Context { view, local, facts, .. } = context;
+pub fn at_leader(view: &View, local: &LocalView, facts: &Facts, active: &[Active]) -> Vec<WireTrouble> {
     let known = active.iter().map(|active| WireTrouble::of_agent(&facts.node_name, &active.condition)).collect();
     let stored = match Query::Troubles.run(&view.store, &AllowAll) {
         (_, Rows::Troubles(troubles)) => WireTrouble::list(&troubles),

@@ -8,12 +8,14 @@ pub use attempt::Attempt;
 pub(crate) use timing::await_store;
 pub use timing::{sleep, unless, with_timeout};
 
+use crate::notify::state::{Delivery, DeliveryError};
 use crate::servers::state::Timing;
 use crate::state::State;
 use lictor_api::acl::TokenResolver;
 use lictor_api::ca::authority::Key;
 use lictor_api::ca::intermediate;
 use lictor_api::call::{AgentAction, Call, Certify, Read, Reply, Survey};
+use lictor_api::http::audit::{Findings, Search, SearchError};
 use lictor_api::hub::{Found, Unheard};
 use lictor_api::rpc::transport::{ConnectionKey, RpcError, RpcRequest, RpcResponse};
 use lictor_base::rng::Rng;
@@ -43,6 +45,17 @@ pub trait Host: Clock + StateMachine + Transport + Machine + Sized {
 
     /// Counts a catalog request against the rate limit, and returns its refusal if the limit is exceeded.
     fn over_rate(&self, operation: Operation) -> Option<Reply>;
+
+    /// Begins the audit line of a request that another agent has forwarded, unless this agent does not log it.
+    fn begin_audit_line(&self, _: &Call) -> Option<Box<dyn AuditLine + '_>> {
+        None
+    }
+}
+
+/// The audit line of a forwarded request in progress. It is also written if it is dropped.
+pub trait AuditLine: Send {
+    /// Completes the line, and marks the response if this server has logged the request. `None`: it was not served.
+    fn finish(self: Box<Self>, reply: Option<&mut Reply>);
 }
 
 /// The time, and waiting for it.
@@ -104,8 +117,11 @@ pub trait StateMachine {
     fn wait(&self, read: &Read, until: Instant) -> impl Future<Output = Result<Found, Unheard>> + Send;
 }
 
-/// The connections to server ports.
+/// The connections to server ports, and to the receivers of notifications.
 pub trait Transport {
+    /// Sends a message or a heartbeat of a `notify` block.
+    fn deliver(&self, delivery: Delivery<'_>) -> impl Future<Output = Result<(), DeliveryError>> + Send;
+
     /// Sends a request to a server port, and opens its connection first if necessary. `Err`: no response has arrived.
     fn exchange(&self, request: RpcRequest) -> impl Future<Output = Result<RpcResponse, RpcError>> + Send;
 
@@ -139,6 +155,11 @@ pub trait Machine: Clock {
 
     /// Serves a request for data of the process or its machine, rather than of the catalog.
     fn survey(&self, survey: Survey, call: &Call, view: &View) -> impl Future<Output = Reply> + Send;
+
+    /// Searches this server's audit log.
+    fn search_audit_log(&self, _: Search) -> impl Future<Output = Result<Findings, SearchError>> + Send {
+        async { Err(SearchError::NoLog) }
+    }
 
     /// Generates a private key. The simulator does so without cryptography.
     fn generate_key(&self) -> Result<Key, impl Display>;

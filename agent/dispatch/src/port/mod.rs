@@ -33,7 +33,7 @@ use crate::admission;
 use crate::admission::state::Class;
 use crate::authorize::AccessError;
 use crate::cache::views;
-use crate::dispatch::serve_forwarded;
+use crate::dispatch::{operator, serve_forwarded};
 use crate::forward::{confirmed_view, promptness, status};
 use crate::host::Host;
 use crate::monitors::leader;
@@ -45,6 +45,7 @@ use lictor_api::http::registration;
 use lictor_api::rpc::credentials::{AdmissionRequest, KeysRequest};
 use lictor_api::rpc::leader::{ContactsRequest, PromptnessRequest, SuspectsRequest};
 use lictor_api::rpc::monitor::ProtectedRequest;
+use lictor_api::rpc::operator::{AuditRequest, NotificationTestRequest};
 use lictor_api::rpc::request::Request as _;
 use lictor_api::rpc::restore::{RestoreTargetRequest, SaveBeforeRestoreRequest};
 use lictor_api::rpc::servers::ServersRequest;
@@ -134,6 +135,9 @@ pub enum Unary {
     Keys,
     /// Describes the cluster that a restore would change, for a client agent that plans one.
     RestoreTarget,
+    /// Searches this server's audit log.
+    Audit,
+    NotificationTest,
 }
 
 /// Every path of this release.
@@ -176,6 +180,8 @@ const ENDPOINTS: &[(&str, Endpoint)] = &[
     (rpc::monitor::MONITOR, Endpoint::Unary(Unary::Monitor)),
     (rpc::monitor::RELAYED_MONITOR, Endpoint::Unary(Unary::RelayedMonitor)),
     (ProtectedRequest::PATH, Endpoint::Unary(Unary::Protected)),
+    (AuditRequest::PATH, Endpoint::Unary(Unary::Audit)),
+    (NotificationTestRequest::PATH, Endpoint::Unary(Unary::NotificationTest)),
 ];
 
 /// The paths that this server serves, which are its response to a greeting.
@@ -302,7 +308,13 @@ pub fn admit<H: Host>(host: &H, connection: &PeerConnection, path: &str) -> Resu
         | Endpoint::Bootstrap
         | Endpoint::Replica
         | Endpoint::Unary(
-            Unary::Contacts | Unary::Suspects | Unary::Promptness | Unary::RelayedMonitor | Unary::Admission,
+            Unary::Contacts
+            | Unary::Suspects
+            | Unary::Promptness
+            | Unary::RelayedMonitor
+            | Unary::Admission
+            | Unary::Audit
+            | Unary::NotificationTest,
         ) => {
             if connection.peer != Peer::Server {
                 return Err(PortError::NotServer);
@@ -393,6 +405,12 @@ pub async fn serve<H: Host>(
         Unary::RestoreTarget => {
             let RestoreTargetRequest(token) = decode_request(&body)?;
             RestoreTargetRequest::encode_response(&Box::pin(restore_plan::own_target(host, token.reveal())).await?)
+        }
+        Unary::Audit => {
+            AuditRequest::encode_response(&Box::pin(operator::search(host, &decode_request(&body)?)).await?)
+        }
+        Unary::NotificationTest => {
+            NotificationTestRequest::encode_response(&Box::pin(operator::test(host, &decode_request(&body)?)).await?)
         }
         Unary::Promptness => PromptnessRequest::encode_response(&Box::pin(promptness(host)).await),
         Unary::Contacts => {

@@ -20,7 +20,7 @@ pub(super) async fn serve<H: Host>(host: &H, from: &str, request: Request) -> Me
             rows::encode(rows::serve_failover(host, &name, *query, token.reveal(), max_age).await)
         }
         Request::Keys { order, token } => rpc::encode(&keys::serve(host, order, token.reveal()).await),
-        Request::Shared { known, token } => rpc::encode(&shared::update(host, known, token.reveal()).await),
+        Request::Shared { known, token } => rpc::encode(&shared::update(host, from, known, token.reveal()).await),
         Request::VaultIntermediate { request, token } => {
             rpc::encode(&Box::pin(shared::vault_intermediate(host, from, &request, token.reveal())).await)
         }

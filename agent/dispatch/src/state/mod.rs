@@ -12,6 +12,7 @@ use crate::admission::state::Admission;
 use crate::bridge::state::{BridgeState, Transport};
 use crate::cache::state::ClientCache;
 use crate::monitors::state::Monitoring;
+use crate::notify::state::Blocks;
 use crate::servers::state::Servers;
 use crate::wan::state::Federation;
 use leaves::LeafCache;
@@ -44,6 +45,7 @@ pub struct State {
     pub certificate_refusal: Mutex<Option<(Instant, SocketAddr, String)>>,
     /// This agent's gossip keys, the primary key first.
     pub gossip_keys: watch::Sender<Vec<Key>>,
+    pub notify: Blocks,
     /// The latest applied index for which the hub is known to have woken all waiters.
     hub_index: AtomicU64,
     /// When this server last gave leadership up for lack of CPU time.
@@ -91,6 +93,7 @@ impl State {
             contacts: contacts::Contacts::default(),
             certificate_refusal: Mutex::default(),
             gossip_keys: watch::Sender::default(),
+            notify: Blocks::new(&config.notify),
             hub_index: AtomicU64::new(0),
             last_handover: Mutex::new(None),
             date: date::DateMonitor::default(),

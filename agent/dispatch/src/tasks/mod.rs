@@ -18,6 +18,7 @@ mod leader;
 mod machines;
 pub mod mesh;
 mod misses;
+pub mod notify;
 mod outages;
 pub mod reenrol;
 pub mod refresh;
@@ -91,6 +92,8 @@ pub enum Task {
     ServerAdmission,
     /// Follows the gossip keys at an agent without gossip.
     GossipKeys,
+    /// Posts troubles to the receivers of the `notify` blocks.
+    Notify,
 }
 
 impl Task {
@@ -128,6 +131,7 @@ impl Task {
             // The leader's default policy and gossip settings may differ from this server's.
             (Self::ServerAdmission, config.server && config.acl.enabled),
             (Self::GossipKeys, !config.gossips),
+            (Self::Notify, config.server),
         ];
         tasks.into_iter().filter_map(|(task, applies)| applies.then_some(task))
     }

@@ -11,6 +11,7 @@ use lictor_api::http::wan::{MISSING, primary};
 use lictor_api::http::{options, outcome};
 use lictor_api::rpc::wan::{Request, SHARED_INDEX, WanError};
 use lictor_api::rpc::{self, Answered};
+use lictor_catalog::model::AuthMethod;
 use lictor_catalog::{AclCommand, Command, Index, Store};
 use lictor_core::server::tags::ServerTags;
 use lictor_core::wan::is_federated;
@@ -60,9 +61,19 @@ pub(crate) fn destination<H: Host>(host: &H, request: &RequestContext<'_>) -> Op
         (crosses && !route.has(Property::SameEverywhere) && federation.knows(&name))
             .then_some(Destination::Datacenter(name))
     });
-    let is_shared = || named.is_none() && route.has(Property::AtPrimary);
-    let to_primary = is_shared() && is_secondary(host, &host.view().store);
+    let is_shared = route.has(Property::AtPrimary) || (route.has(Property::SignIn) && !has_own_sign_in(host, request));
+    let to_primary = is_shared && named.is_none() && is_secondary(host, &host.view().store);
     remote.or_else(|| to_primary.then_some(Destination::Primary))
+}
+
+/// Whether this datacenter has the auth method that a request names, or else any of the type `oidc`.
+fn has_own_sign_in<H: Host>(host: &H, request: &RequestContext<'_>) -> bool {
+    let named = request.call.body_field("AuthMethod");
+    let view = host.view();
+    match named {
+        Some(name) => view.store.acl().method(&name).is_some(),
+        None => view.store.acl().methods().any(|method| method.kind == AuthMethod::OIDC),
+    }
 }
 
 /// Whether this server takes a request that an agent otherwise serves only for its own clients.

@@ -14,6 +14,7 @@ use lictor_api::http::wan::{ReplicationStatus, primary};
 use lictor_api::rpc;
 use lictor_api::rpc::wan::{Request, SharedUpdate, WanError};
 use lictor_base::backoff::Backoff;
+use lictor_catalog::command::HOLDER_LEVEL;
 use lictor_catalog::model::Secret;
 use lictor_catalog::model::Token;
 use lictor_catalog::replication::{Intermediate, ReplicationCommand, Roots, SharedChange, SharedRows, SharedVersion};
@@ -77,11 +78,23 @@ impl From<WanError> for Error {
     }
 }
 
+/// What a copy does about the holders of tokens.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Holders {
+    /// This datacenter's feature level is too low for them.
+    Omitted,
+    /// The level has just risen, so all rows are requested again.
+    Missing,
+    Copied,
+}
+
 /// Replicates the primary while this server leads a secondary. `generate` makes the key of an intermediate CA.
 pub async fn run<H: Host, E: Display>(host: &H, generate: impl Fn() -> Result<IntermediateKey, E>) {
     let federation = host.state().federation();
     let mut next_signing = host.now();
     let mut backoff = RETRY;
+    // Whether the last copy was made below the feature level of holders.
+    let mut lacks_holders = false;
 
     loop {
         let leadership = host.leadership();
@@ -101,8 +114,15 @@ pub async fn run<H: Host, E: Display>(host: &H, generate: impl Fn() -> Result<In
         let may_sign = host.now() >= next_signing;
         let generate =
             || if may_sign { generate().map_err(|error| Error::Key(error.to_string())) } else { Err(Error::Date) };
-        match copy(host, federation, &generate).await {
+        let takes_holders = host.view().store.feature_level() >= HOLDER_LEVEL;
+        let holders = match (takes_holders, lacks_holders) {
+            (false, _) => Holders::Omitted,
+            (true, true) => Holders::Missing,
+            (true, false) => Holders::Copied,
+        };
+        match copy(host, federation, holders, &generate).await {
             Ok(unsigned) => {
+                lacks_holders = !takes_holders;
                 backoff = RETRY;
                 if may_sign {
                     let is_set_up = host.view().store.signer().is_some();
@@ -162,13 +182,18 @@ fn version(store: &Store) -> Option<SharedVersion> {
 async fn copy<H: Host>(
     host: &H,
     federation: &Federation,
+    holders: Holders,
     generate: &impl Fn() -> Result<IntermediateKey, Error>,
 ) -> Result<Option<Error>, Error> {
     let restore = host.view().store.last_restore();
     let known = version(&host.view().store);
     let is_first = host.view().store.replication().is_none_or(|copy| copy.cluster.is_none());
+    let base = if holders == Holders::Missing { None } else { known };
     let SharedUpdate { version, is_full, mut changes, roots, has_acls } =
-        request(host, |token| Request::Shared { known, token }).await?;
+        request(host, |token| Request::Shared { known: base, token }).await?;
+    if holders == Holders::Omitted {
+        changes.iter_mut().for_each(SharedChange::remove_holder);
+    }
     if has_acls != host.resolver().enabled() {
         return Err(if has_acls { Error::UnprotectedTokens } else { Error::NoAcls });
     }

@@ -8,7 +8,8 @@ use lictor_api::ca::rotation;
 use lictor_api::http::wan::primary;
 use lictor_api::rpc::wan::{SharedUpdate, WanError};
 use lictor_catalog::Index;
-use lictor_catalog::replication::{Intermediate, SharedVersion};
+use lictor_catalog::command::HOLDER_LEVEL;
+use lictor_catalog::replication::{Intermediate, SharedChange, SharedVersion};
 use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
 use std::sync::Arc;
@@ -36,6 +37,7 @@ async fn authorized_view<H: Host>(host: &H, token: &str) -> Result<Arc<View>, Wa
 
 pub(crate) async fn update<H: Host>(
     host: &H,
+    datacenter: &str,
     known: Option<SharedVersion>,
     token: &str,
 ) -> Result<SharedUpdate, WanError> {
@@ -61,7 +63,10 @@ pub(crate) async fn update<H: Host>(
     let version = version(&view);
     let base = if known.is_some_and(|known| known.restore == version.restore) { base } else { None };
     let is_full = base.is_none();
-    let changes = rows.changes_since(&base.unwrap_or_default());
+    let mut changes = rows.changes_since(&base.unwrap_or_default());
+    if !host.state().federation().supports(datacenter, HOLDER_LEVEL) {
+        changes.iter_mut().for_each(SharedChange::remove_holder);
+    }
     sent.insert(version, rows);
     Ok(SharedUpdate { version, is_full, changes, roots: view.store.roots(), has_acls: host.resolver().enabled() })
 }

@@ -210,6 +210,8 @@ impl RunningAgent {
         });
         // A stalled disk must not prevent the stop.
         let _ = tokio::time::timeout(STOP_TIMEOUT, joined).await;
+        // A server has gone on logging the requests that other agents forwarded.
+        self.live.dispatcher.audit.iter().for_each(Audit::flush);
         code
     }
 }

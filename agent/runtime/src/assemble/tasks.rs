@@ -1,6 +1,6 @@
 //! Spawns the background tasks.
 
-use crate::background::{acl, backups, boot, ca, cache, conditions, dependencies, enrol, metrics, statsd};
+use crate::background::{acl, audit, backups, boot, ca, cache, conditions, dependencies, enrol, metrics, statsd};
 use crate::driver::dispatch::Dispatcher;
 use crate::net::join::ServerResolver;
 use crate::os::service_manager;
@@ -16,7 +16,7 @@ use lictor_dispatch::dispatch::leaves;
 use lictor_dispatch::monitors::{monitor, protection, verdicts};
 use lictor_dispatch::servers::connections;
 use lictor_dispatch::sync::registration;
-use lictor_dispatch::tasks::{Task, contacts, credentials, join, mesh, servers, starvation, timeouts};
+use lictor_dispatch::tasks::{Task, contacts, credentials, join, mesh, notify, servers, starvation, timeouts};
 use lictor_dispatch::wan::{probes, replication, secondaries};
 use lictor_gossip::Key;
 use std::sync::Arc;
@@ -36,6 +36,7 @@ pub(super) fn spawn(
     tasks.spawn(metrics::run(Arc::clone(&dispatcher.handle)));
     tasks.spawn(statsd::run(Arc::clone(&dispatcher.handle)));
     tasks.spawn(backups::run(Arc::clone(dispatcher)));
+    tasks.spawn(audit::follow_servers(Arc::clone(dispatcher)));
     tasks.spawn(service_manager::ready_without_join());
 
     dispatcher.state.servers().history().clone_from(&peers.history);
@@ -99,6 +100,7 @@ pub(super) fn spawn(
             Task::Timeouts => tasks.spawn(async move { timeouts::run(&*host).await }),
             Task::ServerAdmission => tasks.spawn(async move { credentials::request_admission(&*host).await }),
             Task::GossipKeys => tasks.spawn(async move { credentials::follow_keys(&*host).await }),
+            Task::Notify => tasks.spawn(async move { notify::run(&*host).await }),
             Task::Admission => tasks.spawn(async move { admission::run(&*host, host.state.admission()).await }),
             Task::Bridge => tasks.spawn(async move { lictor_migrate::bridge::run(&*host, &host.state).await }),
             Task::Contacts => tasks.spawn(async move { contacts::run(&*host, &host.state).await }),

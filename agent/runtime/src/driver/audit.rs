@@ -1,4 +1,7 @@
 //! Identifies the caller of a request for the audit log, and cancels the request if that log closes.
+//!
+//! Among the servers' logs of changes, only one has a request: that of the server which executes or denies it. That
+//! server marks its response, so that one which has passed the request on leaves it out.
 
 use super::dispatch::Dispatcher;
 use crate::os::task;
@@ -6,11 +9,12 @@ use crate::telemetry::audit::{Audit, Line};
 use lictor_api::acl::{Caller, Principal};
 use lictor_api::call::{Call, Method, Reply};
 use lictor_api::http::acl::{MISSING_RULE, is_unknown_token};
+use lictor_api::http::audit::LOGGED;
 use lictor_api::http::outcome;
 use lictor_api::http::route::{Permission, ServedBy};
 use lictor_api::http::routes::{self, Found};
 use lictor_dispatch::authorize;
-use lictor_dispatch::host::{Clock as _, Host as _, StateMachine as _};
+use lictor_dispatch::host::{AuditLine, Clock as _, Host as _, StateMachine as _};
 use std::mem;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -48,7 +52,7 @@ impl AuditRecord {
         } else {
             known_caller(host, &secret)
         };
-        caller.iter().for_each(|caller| line.identify(caller));
+        caller.iter().for_each(|caller| line.identify(caller, &host.view().store));
 
         // While no server responds, `down_policy` substitutes a caller: `Anyone`, or a token with the nil accessor.
         let is_resolved = caller.is_some_and(|caller| match caller.who {
@@ -82,7 +86,7 @@ impl AuditRecord {
     }
 
     pub(crate) async fn finish(mut self: Box<Self>, reply: &Reply) {
-        self.line.record(reply);
+        self.line.record(reply, &self.host.view().store);
         // If the token was refused as unknown, log it as unknown, even if it has been replicated here since.
         if is_unknown_token(reply) {
             self.unresolved = None;
@@ -100,7 +104,7 @@ impl AuditRecord {
         if let Some(secret) = &self.unresolved
             && let Some(caller) = authorize::identify_at_leader(&*self.host, secret).await
         {
-            self.line.identify(&caller);
+            self.line.identify(&caller, &self.host.view().store);
         }
     }
 
@@ -108,7 +112,7 @@ impl AuditRecord {
         if let Some(lookup) = self.early_lookup.take()
             && let Ok(Some(caller)) = lookup.await
         {
-            return self.line.identify(&caller);
+            return self.line.identify(&caller, &self.host.view().store);
         }
         self.identify_at_leader().await;
     }
@@ -139,10 +143,13 @@ impl Drop for AuditRecord {
     fn drop(&mut self) {
         let Some(audit) = &self.host.audit else { return };
         let mut line = mem::take(&mut self.line);
+        if audit.is_searchable() && line.is_passed_on(self.host.view().leading) {
+            return;
+        }
         let Some(secret) = self.unresolved.take() else { return audit.write(line) };
 
         if let Some(caller) = known_caller(&self.host, &secret) {
-            line.identify(&caller);
+            line.identify(&caller, &self.host.view().store);
         } else if self.needs_lookup
             && !audit.is_synchronous()
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
@@ -164,6 +171,53 @@ impl Drop for AuditRecord {
             return;
         }
         audit.write(line);
+    }
+}
+
+/// The audit line of a request that another agent has forwarded to this server. It is written on drop.
+pub(super) struct ForwardedRecord<'a> {
+    host: &'a Dispatcher,
+    /// `None` once it is clear that the request gets no line.
+    line: Option<Line>,
+    /// The token's secret, if this server did not know the token when the request began.
+    unresolved: Option<String>,
+}
+
+impl<'a> ForwardedRecord<'a> {
+    pub(super) fn begin(host: &'a Dispatcher, call: &Call) -> Option<Box<Self>> {
+        let mut line = host.audit.as_ref().filter(|audit| audit.is_searchable())?.begin(call)?;
+        let caller = known_caller(host, call.secret());
+        caller.iter().for_each(|caller| line.identify(caller, &host.view().store));
+        Some(Box::new(Self { host, line: Some(line), unresolved: caller.is_none().then(|| call.secret().to_owned()) }))
+    }
+}
+
+impl AuditLine for ForwardedRecord<'_> {
+    fn finish(mut self: Box<Self>, reply: Option<&mut Reply>) {
+        let Some((line, reply)) = self.line.as_mut().zip(reply) else {
+            self.line = None;
+            return;
+        };
+        line.record(reply, &self.host.view().store);
+        if is_unknown_token(reply) {
+            self.unresolved = None;
+        }
+        if reply.header(LOGGED).is_none() {
+            reply.headers.push((LOGGED.into(), "true".into()));
+        }
+    }
+}
+
+impl Drop for ForwardedRecord<'_> {
+    fn drop(&mut self) {
+        let view = self.host.view();
+        let Some((mut line, audit)) = self.line.take().zip(self.host.audit.as_ref()) else { return };
+        if let Some(caller) = self.unresolved.as_ref().and_then(|secret| known_caller(self.host, secret)) {
+            line.identify(&caller, &view.store);
+        }
+        if !line.is_passed_on(view.leading) {
+            audit.write(line);
+        }
     }
 }
 

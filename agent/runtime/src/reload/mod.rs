@@ -149,6 +149,7 @@ impl Reloadable {
         self.connections.limit(config.limits.http_max_conns_per_client);
         self.connections.separate_watchers(!config.limits.has_connection_limit);
         self.dispatcher.state.monitoring().configure(config.monitor.clone());
+        self.dispatcher.state.notify.configure(&config.notify);
         self.dispatcher.rates.set(config.limits.rates);
         self.apply_metric_filters(&config.telemetry);
         (self.log_level)(config.log.level);

@@ -38,16 +38,16 @@ impl HttpTransport {
         Ok(client)
     }
 
-    async fn exchange(&self, Request { endpoint, token, body }: Request) -> Result<(u16, Bytes), ClientError> {
-        let client = self.client(endpoint.ca, token.is_none())?;
+    async fn exchange(&self, Request { endpoint, authorization, body }: Request) -> Result<(u16, Bytes), ClientError> {
+        let client = self.client(endpoint.ca, authorization.is_none() && body.is_none())?;
         let mut request = http::Request::get(endpoint.url).header(header::ACCEPT, "application/json, */*");
-        if let Some(token) = token {
-            request = request.header(header::AUTHORIZATION, format!("Bearer {}", token.reveal()));
+        if let Some(value) = authorization {
+            request = request.header(header::AUTHORIZATION, value.reveal());
         }
-        if body.is_some() {
-            request = request.method(Method::POST).header(header::CONTENT_TYPE, "application/json");
+        if let Some((media_type, _)) = body {
+            request = request.method(Method::POST).header(header::CONTENT_TYPE, media_type);
         }
-        let body = body.map(|body| Bytes::from(body.reveal().to_owned())).unwrap_or_default();
+        let body = body.map(|(_, content)| Bytes::from(content.reveal().to_owned())).unwrap_or_default();
         let request = request.body(body).or(Err(ClientError::Invalid))?;
         let response = client.send_with_backoff(request, LIMITS, |_| false).await?;
         Ok((response.status().as_u16(), response.into_body()))

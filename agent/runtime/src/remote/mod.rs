@@ -2,4 +2,5 @@
 
 pub(crate) mod consul;
 pub(crate) mod issuers;
+pub(crate) mod notify;
 pub(crate) mod vault;

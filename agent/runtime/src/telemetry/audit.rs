@@ -1,7 +1,6 @@
-//! The audit log: a line of JSON for a client's request, with who made it, what it was about and how it ended. It holds no
-//! secret: tokens are named by their accessors, and values are left out.
+//! The audit log: a line of JSON for a client's request, with who made it, what it was about and how it ended.
 
-use super::change_log::{ChangeLog, LossError, Series};
+use super::change_log::{self, ChangeLog, LossError, Series};
 use super::log_file::LogFile;
 use crate::console::format;
 use crate::os::throttle::throttled;
@@ -9,23 +8,24 @@ use crate::os::{clock, task};
 use lictor_api::acl::{Caller, Principal};
 use lictor_api::call::{Call, Method, Reply};
 use lictor_api::http::acl::MISSING_RULE;
-use lictor_api::http::audit::Subjects;
+use lictor_api::http::audit::{Author, Entry, Findings, LOGGED, Search, SearchError, Subjects};
 use lictor_api::http::outcome;
-use lictor_api::http::route::Permission;
+use lictor_api::http::properties::Property;
+use lictor_api::http::route::{Permission, ServedBy};
 use lictor_api::http::routes;
 use lictor_api::http::wire::rfc3339;
-use lictor_base::escape;
 use lictor_base::sync::lock;
+use lictor_catalog::Store;
 use lictor_catalog::query::HIDDEN;
 use lictor_config::{AuditConfig, AuditFile, Resolved};
-use serde::Serialize;
+use lictor_core::view::View;
 use std::fmt::{self, Display};
 use std::io;
-use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::watch;
+use uuid::Uuid;
 
 /// Paths of Consul's legacy ACL API that end with a token's secret, which must not be logged. Old clients send them.
 const SECRET_PATHS: [&str; 3] = ["/v1/acl/clone/", "/v1/acl/destroy/", "/v1/acl/info/"];
@@ -55,6 +55,10 @@ type LossHandler = dyn Fn(usize, &dyn Display) + Send + Sync;
 /// The files of the audit log.
 pub(crate) struct Audit {
     sink: Sink,
+    /// The name of this server, if it has the log of changes, which `lictor audit` searches.
+    server: Option<String>,
+    /// The IDs of the servers that were last seen in the cluster.
+    servers: Mutex<Vec<Uuid>>,
     on_loss: Arc<LossHandler>,
     /// True once the agent stops. Each request that will have a line holds a receiver.
     is_closing: watch::Sender<bool>,
@@ -78,82 +82,100 @@ enum Effect {
 }
 
 /// The line of one request.
-#[derive(Default, Serialize)]
+#[derive(Default)]
 pub(crate) struct Line {
-    time: String,
-    /// The accessor ID of the client's token, or a label such as `anonymous`.
-    client: String,
-    method: &'static str,
-    path: String,
-    /// The objects that the request changes. `None` unless it is meant to change something.
-    #[serde(flatten)]
-    subjects: Option<Subjects>,
-    /// The client's address; `None` for a unix socket.
-    from: Option<IpAddr>,
-    /// The HTTP status. `None` if the client disconnected before the response.
-    status: Option<u16>,
-    allowed: Option<bool>,
+    entry: Entry,
+    subjects: Subjects,
     /// The client is logging in, or its token is invalid or unread. Any failure is then a denial: Consul's status for
     /// some of these is 500.
-    #[serde(skip)]
     unauthenticated: bool,
+    is_login: bool,
     /// The client has a token that its route checks, or needs none.
-    #[serde(skip)]
     has_token: bool,
-    #[serde(skip)]
+    /// The client has signed in by OpenID Connect.
+    is_person: bool,
+    /// The request is one for the servers, and not for the agent that the client called.
+    is_for_catalog: bool,
+    /// Another server has marked the response.
+    is_logged: bool,
     effect: Effect,
 }
 
 impl Line {
-    fn new(client: &str, call: &Call, subjects: Option<Subjects>) -> Self {
-        Self {
-            time: rfc3339(clock::unix_ms()),
-            client: client.to_owned(),
-            method: call.method.as_str(),
-            path: format::truncated(without_secret(&call.path)),
-            subjects,
-            from: call.source,
-            unauthenticated: true,
-            ..Self::default()
-        }
-    }
-
-    pub(crate) fn identify(&mut self, client: &Caller) {
-        self.unauthenticated = self.path == "/v1/acl/login";
+    /// Names the client. At a server, `store` has its token.
+    pub(crate) fn identify(&mut self, client: &Caller, store: &Store) {
+        self.unauthenticated = self.is_login;
         self.has_token = client.who != Principal::Anonymous;
-        self.client = match &client.who {
+        self.entry.client = match &client.who {
             Principal::Anyone => "anyone".to_owned(),
             Principal::Anonymous => "anonymous".to_owned(),
             Principal::Token(accessor) => accessor.to_string(),
             Principal::Recovery(node) => format!("agent-recovery:{node}"),
         };
+        if let (Principal::Token(accessor), false) = (&client.who, self.is_login) {
+            self.name_holder(*accessor, store);
+        }
+    }
+
+    /// Adds the token's holder, or else its description.
+    fn name_holder(&mut self, accessor: Uuid, store: &Store) {
+        let Some(token) = store.acl().token(accessor) else { return };
+        match store.acl().holder(accessor) {
+            Some(holder) => {
+                self.is_person = holder.is_person;
+                let method = token.method.clone();
+                self.entry.holder = Some(Author { name: holder.name.clone(), subject: holder.subject.clone(), method });
+            }
+            None if !self.entry.node.is_empty() => {
+                self.entry.description = format::truncated(token.description.clone())
+            }
+            None => {}
+        }
     }
 
     /// Records the response that the client gets.
-    pub(crate) fn record(&mut self, reply: &Reply) {
-        self.status = Some(reply.status);
-        self.allowed = reply.header(MISSING_RULE).map(|_| false);
+    pub(crate) fn record(&mut self, reply: &Reply, store: &Store) {
+        self.entry.status = Some(reply.status);
+        self.entry.allowed = reply.header(MISSING_RULE).map(|_| false);
+        self.entry.unknown_outcome = outcome::is_unknown(reply);
+        self.is_logged = reply.header(LOGGED).is_some();
         self.effect = match reply.status {
             200 if reply.body.trim_ascii() != b"false" => Effect::Accepted,
-            _ if outcome::is_unknown(reply) => Effect::Accepted,
+            _ if self.entry.unknown_outcome => Effect::Accepted,
             500.. => Effect::Unclear,
             _ => Effect::None,
         };
-        self.subjects.iter_mut().for_each(|subjects| subjects.complete(reply));
+
+        self.subjects.complete(reply);
+        if self.is_login
+            && reply.status == 200
+            && let Some(accessor) = self.subjects.subjects.first().and_then(|token| token.id.parse().ok())
+        {
+            self.name_holder(accessor, store);
+        }
+    }
+
+    /// Whether another server logs this request. Without a response, a follower takes it that the leader does.
+    pub(crate) const fn is_passed_on(&self, is_leader: bool) -> bool {
+        self.is_logged || (self.entry.status.is_none() && self.is_for_catalog && !is_leader)
     }
 
     /// The series of the change log that gets this line; `None` if the line is not logged.
     fn series(&self) -> Option<Series> {
-        match self {
-            Self { allowed: Some(false), .. } => Some(Series::Denials),
-            Self { effect: Effect::None, .. } => None,
-            Self { effect: Effect::Accepted, has_token: true, .. } => Some(Series::Changes),
-            _ => Some(Series::Other),
+        match self.effect {
+            _ if self.entry.allowed == Some(false) => Some(Series::Denials),
+            Effect::None => None,
+            Effect::Accepted if self.is_person => Some(Series::People),
+            Effect::Accepted if self.has_token => Some(Series::Changes),
+            // A person's write may be applied although the client has gone.
+            Effect::Unclear if self.is_person && self.entry.status.is_none() => Some(Series::People),
+            Effect::Accepted | Effect::Unclear => Some(Series::Other),
         }
     }
 
-    fn text(&self) -> String {
-        escape::line(&serde_json::to_string(self).expect("a value with text for keys, in memory")) + "\n"
+    fn text(self) -> String {
+        let Subjects { subjects, omitted, .. } = self.subjects;
+        Entry { subjects, omitted, ..self.entry }.text() + "\n"
     }
 }
 
@@ -164,6 +186,9 @@ impl Audit {
         on_loss: impl Fn(usize, &dyn Display) + Send + Sync + 'static,
     ) -> Result<Option<Self>, AuditError> {
         let on_loss = Arc::new(on_loss);
+        if let Some(data_dir) = config.data_dir.as_ref().filter(|_dir| config.audit != AuditConfig::Changes) {
+            change_log::note_interruption(&data_dir.join(DIRECTORY));
+        }
         let sink = match (&config.audit, &config.data_dir) {
             (AuditConfig::Requests(files), _) => Sink::Requests(files.iter().map(open).collect::<Result<_, _>>()?),
             (AuditConfig::Changes, Some(data_dir)) => {
@@ -173,12 +198,35 @@ impl Audit {
             }
             (AuditConfig::Changes, None) | (AuditConfig::Disabled, _) => return Ok(None),
         };
-        Ok(Some(Self { sink, on_loss, is_closing: watch::Sender::new(false) }))
+        let server = (config.server && matches!(sink, Sink::Changes(_))).then(|| config.node_name.clone());
+        Ok(Some(Self { sink, server, servers: Mutex::default(), on_loss, is_closing: watch::Sender::new(false) }))
     }
 
     /// Whether a response waits until its line is complete and written.
     pub(crate) const fn is_synchronous(&self) -> bool {
         matches!(self.sink, Sink::Requests(_))
+    }
+
+    /// Whether this is a server's log of changes, which also has the requests that other agents forward.
+    pub(crate) const fn is_searchable(&self) -> bool {
+        self.server.is_some()
+    }
+
+    /// Notes the cluster's servers. One that has left has taken its lines along, so searches no longer claim earlier times.
+    pub(crate) fn note_servers(&self, view: &View) {
+        let (Sink::Changes(log), true) = (&self.sink, view.caught_up) else { return };
+        let current = Vec::from_iter(view.servers.iter().map(|server| server.id));
+        let mut known = lock(&self.servers);
+        if known.iter().all(|id| current.contains(id)) || task::blocking(|| log.restart_coverage()).is_ok() {
+            *known = current;
+        }
+    }
+
+    pub(crate) async fn search(&self, search: Search) -> Result<Findings, SearchError> {
+        match &self.sink {
+            Sink::Changes(log) => log.search(search).await,
+            Sink::Requests(_) => Err(SearchError::NoLog),
+        }
     }
 
     /// Begins the line of a request, unless this log leaves it out.
@@ -188,24 +236,45 @@ impl Audit {
 
     /// Writes the line of a request that was refused before its token and its body were looked at.
     pub(crate) fn refused(&self, call: &Call, status: u16) {
-        if let Some(line) = self.line("not identified", call) {
-            self.write(Line { status: Some(status), ..line });
+        if let Some(mut line) = self.line("not identified", call) {
+            line.entry.status = Some(status);
+            self.write(line);
         }
     }
 
     fn line(&self, client: &str, call: &Call) -> Option<Line> {
         let route = if call.method == Method::Get { None } else { routes::lookup(call.method, &call.path) };
         let subjects = route.as_ref().and_then(|(route, id)| Subjects::of(route, id, call));
-        // A write that is accepted had a valid token, even if no server identifies that token afterwards.
-        let has_token =
-            !call.secret().is_empty() && route.is_some_and(|(route, _)| route.permission != Permission::Open);
-        (subjects.is_some() || self.is_synchronous()).then(|| Line { has_token, ..Line::new(client, call, subjects) })
+        let subjects = subjects.or_else(|| self.is_synchronous().then(Subjects::default))?;
+        let route = route.map(|(route, _)| route);
+
+        let unix_ms = clock::unix_ms();
+        let entry = Entry {
+            time: rfc3339(unix_ms),
+            unix_ms: self.is_searchable().then_some(unix_ms),
+            client: client.to_owned(),
+            node: self.server.as_deref().map_or("", |own| call.agent.as_deref().unwrap_or(own)).to_owned(),
+            method: call.method.as_str().into(),
+            path: format::truncated(without_secret(&call.path)),
+            from: call.source,
+            ..Entry::default()
+        };
+        Some(Line {
+            entry,
+            subjects,
+            unauthenticated: true,
+            is_login: route.is_some_and(|route| route.has(Property::Login)),
+            // A write that is accepted had a valid token, even if no server identifies that token afterwards.
+            has_token: !call.secret().is_empty() && route.is_some_and(|route| route.permission != Permission::Open),
+            is_for_catalog: route.is_some_and(|route| route.served_by == ServedBy::Catalog),
+            ..Line::default()
+        })
     }
 
     pub(crate) fn write(&self, mut line: Line) {
         let is_doubtful = line.unauthenticated && line.effect != Effect::Accepted;
         let denied = |status| matches!(status, 401 | 403) || (is_doubtful && status >= 400);
-        line.allowed = line.allowed.or_else(|| line.status.map(|status| !denied(status)));
+        line.entry.allowed = line.entry.allowed.or_else(|| line.entry.status.map(|status| !denied(status)));
 
         match &self.sink {
             Sink::Requests(files) => {
@@ -231,6 +300,11 @@ impl Audit {
     pub(crate) async fn close(&self) {
         self.is_closing.send_replace(true);
         let _elapsed = tokio::time::timeout(CLOSE_TIMEOUT, self.is_closing.closed()).await;
+        self.flush();
+    }
+
+    /// Waits until the queued lines are written.
+    pub(crate) fn flush(&self) {
         if let Sink::Changes(log) = &self.sink
             && !task::blocking(|| log.flush(CLOSE_TIMEOUT))
         {

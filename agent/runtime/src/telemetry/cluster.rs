@@ -3,19 +3,18 @@
 //! Labels come from fixed sets, except in [`super::subjects`] and for traffic. Every combination is reported, also with
 //! 0, so that a missing series means that there is no leader.
 
-use super::subjects::Subjects;
+use super::subjects;
 use lictor_api::conditions::Active;
 use lictor_api::http::Context;
 use lictor_api::http::wire::WireTrouble;
 use lictor_base::metrics::Row;
 use lictor_base::sync::lock;
-use lictor_catalog::model::SERF_HEALTH;
+use lictor_catalog::notification::TroubleCause;
 use lictor_catalog::{AllowAll, Authorizer, Index, Query, Rows, Status, Store};
-use lictor_core::view::Server;
+use lictor_dispatch::dispatch::alerts::{Alert, agents};
 use lictor_dispatch::dispatch::troubles;
 use lictor_dispatch::monitors::state::Monitoring;
 use lictor_dispatch::monitors::traffic;
-use lictor_gossip::{Member, MemberStatus};
 use lictor_local::checks::alias::follows_maintenance;
 use std::sync::{Arc, Mutex};
 
@@ -29,7 +28,7 @@ type Version = (Index, u64, Vec<Active>);
 #[derive(Debug)]
 struct Values {
     counts: Vec<Row<f64>>,
-    subjects: Vec<Subjects>,
+    alerts: Vec<Alert>,
 }
 
 impl Gauges {
@@ -45,12 +44,8 @@ impl Gauges {
     ) -> Vec<Row<f64>> {
         let values = self.values(context, active);
         // Unhealthy servers are not cached, since their health changes without a new `Version`.
-        let is_unhealthy = |server: &&Server| !server.health.is_some_and(|health| health.healthy);
-        let servers = context.view.servers.iter().filter(is_unhealthy);
-        let name =
-            |server: &Server| if server.name.is_empty() { server.id.to_string() } else { server.name.to_string() };
-        let servers = Subjects::of_nodes("unhealthy", WireTrouble::SERVER, servers.map(name));
-        values.subjects.iter().chain([&servers]).flat_map(|subjects| subjects.rows(permissions)).collect()
+        let servers = Alert::of_servers(context.view);
+        values.alerts.iter().chain([&servers]).flat_map(|alert| subjects::rows(alert, permissions)).collect()
     }
 
     fn values(&self, context: &Context<'_>, active: &[Active]) -> Arc<Values> {
@@ -63,8 +58,10 @@ impl Gauges {
 
 fn compute(context: &Context<'_>, active: &[Active]) -> Values {
     let store = &context.view.store;
-    let troubles = troubles::at_leader(context, active);
-    let unavailable = Subjects::unavailable(&troubles);
+    let troubles = troubles::at_leader(context.view, context.local, context.facts, active);
+    let alerts = Alert::of_catalog(store, &context.local.members, &troubles, WireTrouble::is_critical);
+    let unavailable =
+        alerts.iter().filter(|alert| alert.cause == TroubleCause::Unavailable).flat_map(|alert| &alert.names);
     let agents = agents(&context.local.members, store);
 
     let mut counts = vec![Row::new("lictor.services.unavailable", unavailable.count() as f64)];
@@ -74,14 +71,7 @@ fn compute(context: &Context<'_>, active: &[Active]) -> Values {
         let count = agents.iter().filter(|(_, own)| *own == status).count();
         Row::new("lictor.members", count as f64).with("status", status)
     }));
-
-    // Do not name a failed agent whose node is gone from the catalog, or whose group replaces machines by itself.
-    let is_missed = |name| store.node(name).is_some_and(|node| !node.is_of_group());
-    let failed = agents.iter().filter(|(name, status)| *status == "failed" && is_missed(name));
-    let failed = failed.map(|(name, _)| (*name).to_owned());
-    let mut subjects = vec![unavailable, Subjects::of_nodes("failed", WireTrouble::NODE, failed)];
-    subjects.extend(Subjects::of_troubles(&troubles));
-    Values { counts, subjects }
+    Values { counts, alerts }
 }
 
 /// The traffic rates between services. A pair without reports has no series, since 0 would claim that no call fails.
@@ -136,21 +126,4 @@ fn check_gauges(store: &Store) -> [Row<f64>; 4] {
         ("maintenance", maintenance),
     ];
     counts.map(|(status, count)| Row::new("lictor.health.checks", count as f64).with("status", status))
-}
-
-/// The name and status of each agent. Agents without gossip are included, so that one alert covers all, and the members
-/// left over from when they gossiped are ignored.
-fn agents<'a>(members: &'a [Member], store: &'a Store) -> Vec<(&'a str, &'static str)> {
-    let status_of = |member: &Member| match member.status {
-        MemberStatus::Alive | MemberStatus::Suspect => "alive",
-        MemberStatus::Dead => "failed",
-        MemberStatus::Left => "left",
-    };
-    let is_former = |member: &Member| store.node(&member.name).is_some_and(|node| node.is_without_gossip());
-    let members = members.iter().filter(|member| !member.is_foreign() && !is_former(member));
-    let mut agents: Vec<_> = members.map(|member| (&*member.name, status_of(member))).collect();
-    let checks = store.nodes_without_gossip().filter_map(|node| store.check(&node.name, SERF_HEALTH));
-    agents
-        .extend(checks.map(|check| (&*check.node, if check.status == Status::Critical { "failed" } else { "alive" })));
-    agents
 }

@@ -18,6 +18,7 @@ use lictor_catalog::model::NodeName;
 use lictor_catalog::{Command, Deregister, Outcome, Refusal};
 use lictor_core::effect::PushResult;
 use lictor_core::view::LocalView;
+use lictor_dispatch::notify::state::DeliveryError;
 use uuid::Uuid;
 
 /// A bug to inject.
@@ -76,10 +77,12 @@ pub enum Bug {
     RewindingRestore,
     /// A restore replaces a state that is newer than the one it has saved for an undo, so some writes are lost.
     RestoreOutrunsSave,
+    /// Any response of a chat counts as a delivery, so a message that it has refused is never repeated.
+    FailureTakenForDelivery,
 }
 
 impl Bug {
-    const ALL: [Self; 21] = [
+    const ALL: [Self; 22] = [
         Self::VoteNotPersisted,
         Self::AckBeforeSync,
         Self::StaleReadIndex,
@@ -101,6 +104,7 @@ impl Bug {
         Self::ConditionsNotAnnounced,
         Self::RewindingRestore,
         Self::RestoreOutrunsSave,
+        Self::FailureTakenForDelivery,
     ];
 
     pub fn all() -> impl Iterator<Item = Self> {
@@ -131,6 +135,7 @@ impl Bug {
             Self::ConditionsNotAnnounced => "conditions-not-announced",
             Self::RewindingRestore => "rewinding-restore",
             Self::RestoreOutrunsSave => "restore-outruns-save",
+            Self::FailureTakenForDelivery => "failure-taken-for-delivery",
         }
     }
 
@@ -212,4 +217,9 @@ pub(super) fn answered(bug: Option<Bug>, answer: Result<RpcResponse, RpcError>) 
         (Some(Bug::LostTakenForUnsent), Err(RpcError::Lost)) => Err(RpcError::NotSent),
         (_, answer) => answer,
     }
+}
+
+/// The result of a notification, as reported to the server that sent it.
+pub(super) fn delivered(bug: Option<Bug>, result: Result<(), DeliveryError>) -> Result<(), DeliveryError> {
+    if bug == Some(Bug::FailureTakenForDelivery) { Ok(()) } else { result }
 }

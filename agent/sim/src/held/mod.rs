@@ -1,4 +1,4 @@
-//! The last phase of a simulation run: one fault is held in the recovered cluster while checks change, and is then
+//! The third phase of a simulation run: one fault is held in the recovered cluster while checks change, and is then
 //! repaired. Its surveys are checked by `invariant/honesty.rs`.
 
 pub(super) mod fault;
@@ -96,7 +96,7 @@ impl Simulation {
 
 impl World {
     /// The leader and its epoch.
-    fn leadership(&self) -> Option<(usize, u64)> {
+    pub(super) fn leadership(&self) -> Option<(usize, u64)> {
         let leader = self.leader()?;
         Some((leader, self.process(leader)?.view.epoch))
     }

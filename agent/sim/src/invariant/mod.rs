@@ -7,7 +7,7 @@
 //! - Consensus: `cluster`, `election`, `matching`, `completeness`, `state_machine`, `acknowledged` and `once`.
 //! - Reads and locks: `linearizable`, `stale`, `indexes`, `waiters`, `watchers`, `locks`, `holders` and `reboots`.
 //! - Discovery: `checks`, `answers`, `targets`, `deploys`, `registered`, `withdrawn`, `heartbeats` and `honesty`.
-//! - Tokens and background tasks: `revoked` and `background`.
+//! - Tokens and background tasks: `revoked`, `background` and `notifications`.
 //! - Restores: `restored_credentials`, `restored_locks` and `restored_writes`, all in `restores`.
 //! - Failures and recovery: `endings`, `progress`, `failover`, `membership`, `catalog` and `critical`.
 
@@ -31,6 +31,7 @@ mod linearizable;
 mod locks;
 mod matching;
 mod membership;
+mod notifications;
 mod once;
 mod progress;
 mod reboots;
@@ -90,6 +91,7 @@ pub static INVARIANTS: &[Invariant] = &[
     Invariant { name: "catalog", check: catalog::check },
     Invariant { name: "critical", check: critical::check },
     Invariant { name: "honesty", check: honesty::check },
+    Invariant { name: "notifications", check: notifications::check },
 ];
 
 /// Runs `check` unless the run has restored a backup in full, which rewinds sessions on purpose.

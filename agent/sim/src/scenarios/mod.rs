@@ -5,7 +5,7 @@
 //!
 //! - Servers: `quorum`, `unwritable` and `upgrade`.
 //! - Client agents and their servers: `home`, `link`, `retry`, `outage`, `no_gossip` and `network`.
-//! - Services and reads: `registry`, `removal`, `health` and `read`.
+//! - Services and reads: `registry`, `removal`, `health`, `notifications` and `read`.
 //! - Credentials: `enrolment` and `tokens`.
 //! - A long life of the cluster: `ageing`. A move from Consul: `bridge`.
 
@@ -17,6 +17,7 @@ mod home;
 mod link;
 mod network;
 mod no_gossip;
+mod notifications;
 mod outage;
 mod quorum;
 mod read;

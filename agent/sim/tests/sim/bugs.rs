@@ -52,6 +52,7 @@ fn case(bug: Bug) -> (Situation, u64, &'static str) {
         Bug::ConditionsNotAnnounced => (provoke::held_fault, 1, "honesty"),
         Bug::RewindingRestore => (provoke::restore_after_a_revocation, 1, "restored_credentials"),
         Bug::RestoreOutrunsSave => (provoke::write_during_a_restore, 1, "restored_writes"),
+        Bug::FailureTakenForDelivery => (provoke::ordinary_run, 8, "notifications"),
     }
 }
 
@@ -227,6 +228,11 @@ fn a_restore_that_rewinds_tokens_and_locks() {
 #[test]
 fn a_restore_that_replaces_more_than_it_has_saved() {
     caught(Bug::RestoreOutrunsSave);
+}
+
+#[test]
+fn a_refused_notification_that_is_taken_for_delivered() {
+    caught(Bug::FailureTakenForDelivery);
 }
 
 /// An older copy loses writes with or without the bug, so the other invariants do not apply.

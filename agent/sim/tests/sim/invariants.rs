@@ -58,6 +58,7 @@ hold! {
     catalog
     critical
     honesty
+    notifications
 }
 
 /// Two runs of one seed are identical: every tenth seed is run twice.

@@ -138,7 +138,7 @@ fn token_reviews_are_limited_per_second() {
     let config = json!({"Host": "k8s.invalid", "CACert": ca, "ServiceAccountJWT": token});
     let cluster = Kubernetes::parse(&config).expect("valid");
     let is_busy = || matches!(fixture.issuers.review(&cluster, &token, 0).now_or_never(), Some(Err(LoginError::Busy)));
-    assert_eq!((0..REVIEWS_MAX + 5).filter(|_| is_busy()).count(), 5);
+    assert_eq!((0..LOGINS_MAX + 5).filter(|_| is_busy()).count(), 5);
     fixture.network().now = Instant(0) + Duration::from_secs(1);
     assert!(!is_busy());
 }

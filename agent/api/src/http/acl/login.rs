@@ -2,17 +2,23 @@
 
 use super::methods::{fields, interpolate_identity};
 use super::{body_error, invalid_request, is_ready_leader, require_enabled, templates};
-use crate::acl::{Identity, Principal, Validator};
+use crate::acl::{Identity, PERMISSION_DENIED, Principal, Validator};
 use crate::call::filter::Filter;
 use crate::call::{Call, Login, Plan, Reply, Shown, Verification, WriteAnswer};
 use crate::http::Context;
 use crate::http::handler::decode_body;
 use lictor_bodies::acl::LoginRequest;
 use lictor_catalog::acl::{PolicyTemplate, is_identity_name};
-use lictor_catalog::model::{BindingRule, Grants, NodeIdentity, ServiceIdentity, TemplatedPolicy, Token};
+use lictor_catalog::command::HOLDER_LEVEL;
+use lictor_catalog::model::{AuthMethod, BindingRule, Grants, NodeIdentity, ServiceIdentity, TemplatedPolicy, Token};
 use lictor_catalog::store::Acl;
-use lictor_catalog::{AclCommand, AclKey, AclRow, Command};
+use lictor_catalog::{AclCommand, AclKey, AclRow, Command, Store};
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// The lifetime of a person's token, unless its auth method has a `MaxTokenTTL`.
+const PERSON_TTL: Duration = Duration::from_hours(12);
 
 pub(crate) fn login(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     if !is_ready_leader(context)? {
@@ -20,10 +26,11 @@ pub(crate) fn login(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan,
     }
 
     let request: LoginRequest = decode_body(call).map_err(body_error)?;
-    let acl = context.view.store.acl();
-    let missing = || Reply::text(403, format!("ACL not found: auth method {:?} not found", request.auth_method));
-    let method = Arc::clone(acl.method(&request.auth_method).ok_or_else(missing)?);
-    let login = Login { method, bearer: request.bearer_token.into(), meta: request.meta };
+    let login = Login {
+        method: find_method(context, &request.auth_method)?,
+        bearer: request.bearer_token.into(),
+        meta: request.meta,
+    };
 
     let claims = match Validator::of(&login.method).map_err(|bad| invalid_request(bad.to_string()))? {
         Validator::Jwt(trust) if trust.source().is_none() => {
@@ -33,30 +40,49 @@ pub(crate) fn login(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan,
     };
 
     let identity = Identity::Jwt(claims.map_err(|bad| invalid_request(bad.to_string()))?);
-    let command = token(acl, &login, &identity, &context.facts.config.datacenter, context.unix_ms)?;
-    Ok(Plan::Granted(command, WriteAnswer::Acl(Shown::Plain)))
+    let datacenter = &context.facts.config.datacenter;
+    let command = token(&context.view.store, &login.method, &login.meta, &identity, datacenter, context.unix_ms);
+    Ok(Plan::Granted(command.ok_or_else(|| Reply::text(403, PERMISSION_DENIED))?, WriteAnswer::Acl(Shown::Plain)))
 }
 
-/// Builds the command that creates a login's token. `identity` comes from the verified bearer token.
-pub fn token(acl: &Acl, login: &Login, identity: &Identity, datacenter: &str, unix_ms: u64) -> Result<Command, Reply> {
-    let Login { method, meta, .. } = login;
-    let grants = apply_binding_rules(acl, &method.name, identity, datacenter);
+pub(super) fn find_method(context: &Context<'_>, name: &str) -> Result<Arc<AuthMethod>, Reply> {
+    let method = context.view.store.acl().method(name).cloned();
+    method.ok_or_else(|| Reply::text(403, format!("ACL not found: auth method {name:?} not found")))
+}
+
+/// Builds the command that creates the token of a verified identity; `None` if no binding rule grants it anything.
+pub fn token(
+    store: &Store,
+    method: &AuthMethod,
+    meta: &BTreeMap<String, String>,
+    identity: &Identity,
+    datacenter: &str,
+    unix_ms: u64,
+) -> Option<Command> {
+    let grants = apply_binding_rules(store.acl(), &method.name, identity, datacenter);
     if grants == Grants::default() {
-        return Err(Reply::text(403, "Permission denied"));
+        return None;
     }
 
+    let is_person = method.kind == AuthMethod::OIDC;
     let meta_suffix = if meta.is_empty() { String::new() } else { format!(": {}", serde_json::json!(meta)) };
-    let ttl_ms = u64::try_from(method.max_token_ttl.as_millis()).unwrap_or(u64::MAX);
-    let token = Token {
-        description: format!("token created via login{meta_suffix}"),
+    let ttl = if is_person && method.max_token_ttl.is_zero() { PERSON_TTL } else { method.max_token_ttl };
+    let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
+    let token = Arc::new(Token {
+        description: format!("token created via {}login{meta_suffix}", if is_person { "OIDC " } else { "" }),
         grants,
         local: method.locality != "global",
         method: method.name.clone(),
         created_ms: unix_ms,
         expires_ms: (ttl_ms > 0).then(|| unix_ms.saturating_add(ttl_ms)),
         ..Token::default()
+    });
+
+    let row = match identity.holder() {
+        Some(holder) if store.feature_level() >= HOLDER_LEVEL => AclRow::HeldToken(token, Arc::new(holder)),
+        _ => AclRow::Token(token),
     };
-    Ok(Command::Acl(AclCommand::Create(AclRow::Token(Arc::new(token)))))
+    Some(Command::Acl(AclCommand::Create(row)))
 }
 
 /// The union of what an auth method's binding rules grant to this identity. Missing roles and policies are skipped,

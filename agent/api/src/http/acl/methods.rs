@@ -2,8 +2,8 @@
 
 use super::tokens::TOKEN_TTL_MIN;
 use super::{
-    invalid_request, is_ready_leader, is_valid_name, parse_definition, parse_id, require_enabled, require_present,
-    templates,
+    invalid_request, is_ready_leader, is_valid_name, oidc, parse_definition, parse_id, require_enabled,
+    require_present, templates,
 };
 use crate::acl::{AuthMethodError, Identity, KubernetesConfigError, Validator};
 use crate::call::filter::Filter;
@@ -77,6 +77,7 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan
     let config = config.to_string();
     let source = match validator.map_err(|bad| invalid(bad.to_string()))? {
         Validator::Jwt(trust) => trust.source().cloned(),
+        Validator::Oidc(method) => oidc::require_level(context).map(|()| Some(method.source()))?,
         Validator::Kubernetes(cluster) => {
             let is_new = context.view.store.acl().method(&name).is_none_or(|old| old.config != config);
             if is_new && cluster.has_expired(context.unix_ms / 1000) {

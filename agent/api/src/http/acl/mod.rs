@@ -6,8 +6,8 @@
 //!
 //! `policies.rs`, `roles.rs` and `tokens.rs` serve those rows, and `grants.rs` parses what a role or token links to.
 //! `templates.rs` shows the built-in policy templates. `methods.rs` serves auth methods and binding rules, by which
-//! `login.rs` exchanges an external identity for a token. `invitations.rs` serves the invitations with which machines
-//! enrol, `rights.rs` tests a token's permissions, and `agent.rs` replaces the agent's own tokens. This file has the
+//! `login.rs` and `oidc.rs` exchange an external identity for a token. `invitations.rs` serves the invitations with
+//! which machines enrol, `rights.rs` tests a token's permissions, and `agent.rs` replaces the agent's own tokens. This file has the
 //! shared parsers and error responses, including the denial that other routes use too.
 
 pub mod agent;
@@ -15,6 +15,7 @@ mod grants;
 pub mod invitations;
 pub mod login;
 pub mod methods;
+pub mod oidc;
 pub mod policies;
 pub mod rights;
 pub mod roles;

@@ -6,7 +6,7 @@ use super::{
     require_enabled, require_present,
 };
 use crate::acl::{Principal, digest};
-use crate::call::{Call, Consistency, Plan, Reply, Shown, WriteAnswer};
+use crate::call::{Call, Consistency, Encoding, Form, Plan, Reply, Shown, WriteAnswer};
 use crate::http::handler::decode_body;
 use crate::http::wire::{self, UNKNOWN_TOKEN, WireExpanded};
 use crate::http::{Context, answer, options};
@@ -44,7 +44,7 @@ pub(crate) fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, 
         return Err(Reply::text(500, text));
     }
 
-    options::read(context, call, Query::Acl(AclQuery::Tokens(wanted)))
+    read(context, call, AclQuery::Tokens(wanted))
 }
 
 pub(crate) fn get(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
@@ -54,7 +54,12 @@ pub(crate) fn get(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan
     if call.params.has("expanded") {
         return expanded(context, call, accessor);
     }
-    options::read(context, call, Query::Acl(AclQuery::Token { accessor, now_ms: context.unix_ms }))
+    read(context, call, AclQuery::Token { accessor, now_ms: context.unix_ms })
+}
+
+fn read(context: &Context<'_>, call: &Call, query: AclQuery) -> Result<Plan, Reply> {
+    let form = if options::switch(call, "holder")? { Form::Holders } else { Form::Plain };
+    options::read_as(context, call, Query::Acl(query), Encoding { form, ..Encoding::default() })
 }
 
 /// A token with its roles and all its effective policies.

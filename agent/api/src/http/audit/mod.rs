@@ -1,257 +1,116 @@
-//! What a request changes, for the audit log: kinds and names, never values.
+//! The lines of the audit log. `subjects` finds what a request changes, and `search` selects and merges lines.
 //!
-//! The audited objects ("subjects") come from the request and its response alone, since an agent may have no catalog.
+//! A line holds no secret: tokens are named by their accessors, and values are left out.
 
-use super::handler::json;
-use super::properties::Property;
-use super::route::Route;
-use crate::call::{Call, Reply};
-use lictor_base::boolean::parse_bool;
-use lictor_base::json::Object;
-use lictor_catalog::mesh::IntentionChange;
-use lictor_catalog::{AclCommand, AclKey, Command, MeshCommand, PreparedCommand, Store};
-use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
-use serde::Serialize;
-use serde_json::Value;
+mod search;
+mod subjects;
 
-/// The header of the response to a deletion by ID that holds the deleted object's percent-encoded name.
-const DELETED: &str = "x-lictor-deleted";
-/// Maximum number of subjects of one request: all operations of a transaction.
-const SUBJECTS_MAX: usize = super::txn::OPS_MAX;
-/// Maximum length of a kind, a name or an ID, in bytes.
-const TEXT_MAX: usize = 512;
+pub use search::{Findings, Gap, Report, Search, SearchError};
+pub(super) use subjects::Target;
+pub use subjects::{Subjects, deleted_name, with_deleted_name};
 
-/// The kind of object that a route changes, and where a request names that object.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Target {
-    /// One object: its name is in the body, its ID in the path, body or response. An empty field name means none.
-    Object {
-        kind: &'static str,
-        name_field: &'static str,
-        id_field: &'static str,
-    },
-    /// The key or prefix in the path.
-    Key,
-    /// The maintenance mode of the node or of an instance. `?enable=false` is logged as a deletion.
-    Maintenance,
-    Transaction,
-    Registration,
-    Deregistration,
-    /// The config entry in the body, or for a deletion in the path.
-    ConfigEntry,
-    /// The intention in the body, or that with the ID in the path.
-    Intention,
-    /// The intention between the services in the parameters.
-    ExactIntention,
+use super::wire::read_rfc3339;
+use lictor_base::escape;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
+use std::net::IpAddr;
+
+/// The header by which a server says that it has logged a forwarded request. Clients do not get it.
+pub const LOGGED: &str = "x-lictor-logged";
+
+/// The line of one request.
+#[derive(Clone, Debug, Default, JsonSchema, Serialize, Deserialize)]
+#[schemars(rename = "AuditEntry")]
+pub struct Entry {
+    /// When the request began.
+    pub time: String,
+    /// The same as Unix time in ms; only in a server's log of changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unix_ms: Option<u64>,
+    /// The accessor ID of the client's token, or a label such as `anonymous`.
+    pub client: String,
+    /// Who has logged in for the token; only at a server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub holder: Option<Author>,
+    /// The description of a token without a holder; only in a server's log of changes.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub description: String,
+    /// The agent that the client called; only in a server's log of changes.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub node: String,
+    pub method: Cow<'static, str>,
+    pub path: String,
+    /// The objects that the request changes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub subjects: Vec<Subject>,
+    /// The number of further objects.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub omitted: Option<usize>,
+    /// The client's address; null for a unix socket.
+    pub from: Option<IpAddr>,
+    /// The HTTP status; null if the client disconnected before the response.
+    pub status: Option<u16>,
+    pub allowed: Option<bool>,
+    /// Whether the write may have been applied despite its status.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unknown_outcome: bool,
 }
 
-impl Target {
-    /// An object with the fields `Name` and `ID`.
-    pub(super) const fn named(kind: &'static str) -> Self {
-        Self::Object { kind, name_field: "Name", id_field: "ID" }
-    }
+/// The holder of a token.
+#[derive(Clone, Debug, JsonSchema, Serialize, Deserialize)]
+#[schemars(rename = "AuditHolder")]
+pub struct Author {
+    /// The name to show, which the holder may have chosen.
+    pub name: String,
+    /// The ID that the issuer has for the holder.
+    pub subject: String,
+    /// The auth method.
+    pub method: String,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+/// What a request does to an object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
+#[schemars(rename = "AuditAction")]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Action {
+pub enum Action {
     Write,
     Delete,
 }
 
-#[derive(Debug, Serialize)]
-struct Subject {
-    action: Action,
-    kind: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    name: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    id: String,
+/// An object that a request changes.
+#[derive(Clone, Debug, JsonSchema, Serialize, Deserialize)]
+#[schemars(rename = "AuditSubject")]
+pub struct Subject {
+    pub action: Action,
+    pub kind: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub name: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub id: String,
     /// The node of an instance or a check; empty if the request's first subject is that node.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    node: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub node: String,
 }
 
-/// The objects that one request writes or deletes. Empty if the path alone describes the change, as for a reload.
-#[derive(Debug, Default, Serialize)]
-pub struct Subjects {
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    subjects: Vec<Subject>,
-    /// The number of objects that were left out because they exceed `SUBJECTS_MAX`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    omitted: Option<usize>,
-    /// The field of the response with the ID that the servers have generated.
-    #[serde(skip)]
-    id_field: Option<&'static str>,
-}
-
-impl Subjects {
-    /// Finds the objects that a request changes; `id` is the id in its path. `None` if the request is not audited.
-    pub fn of(route: &Route, id: &str, call: &Call) -> Option<Self> {
-        if route.only_reads() || route.has(Property::Routine) || route.has(Property::Report) {
-            return None;
-        }
-        let mut subjects = Self::default();
-        let Some((action, target)) = route.change else { return Some(subjects) };
-
-        // The body is parsed only on demand, since that of a KV write is not JSON.
-        let body = || json(call).unwrap_or_default();
-        match target {
-            Target::Object { kind, name_field, id_field } => {
-                // A deletion ignores its body.
-                let body = if action == Action::Delete { Value::Null } else { body() };
-                let id = if id.is_empty() { text(&body, id_field) } else { id };
-                subjects.add(action, kind, text(&body, name_field), id);
-                subjects.id_field = Some(id_field);
-            }
-            Target::Key => {
-                let has_prefix =
-                    ["recurse", "sequence"].iter().any(|name| super::options::switch(call, name) == Ok(true));
-                subjects.add(action, if has_prefix { "key-prefix" } else { "key" }, id, "");
-            }
-            Target::Maintenance => {
-                let is_ended = call.params.get("enable").and_then(parse_bool) == Some(false);
-                subjects.add(if is_ended { Action::Delete } else { action }, "maintenance", "", id);
-            }
-            Target::Transaction => {
-                body().as_array().into_iter().flatten().for_each(|operation| subjects.add_operation(operation));
-                subjects.subjects.first()?;
-            }
-            Target::Registration => subjects.add_registration(&body()),
-            Target::Deregistration => subjects.add_deregistration(&body()),
-            Target::ConfigEntry if action == Action::Delete => {
-                let (kind, name) = id.split_once('/').unwrap_or((id, ""));
-                subjects.add(action, kind, name, "");
-            }
-            Target::ConfigEntry => {
-                let body = body();
-                subjects.add(action, text(&body, "Kind"), text(&body, "Name"), "");
-            }
-            Target::Intention => {
-                let body = body();
-                let name = intention(text(&body, "SourceName"), text(&body, "DestinationName"));
-                subjects.add(action, "intention", &name, id);
-                subjects.id_field = Some("ID");
-            }
-            Target::ExactIntention => {
-                let [source, destination] =
-                    ["source", "destination"].map(|name| call.params.get(name).unwrap_or_default());
-                subjects.add(action, "intention", &intention(source, destination), "");
-            }
-        }
-        Some(subjects)
+impl Entry {
+    /// When the request began, as Unix time in ms.
+    pub fn time_ms(&self) -> u64 {
+        self.unix_ms.or_else(|| read_rfc3339(&self.time)).unwrap_or_default()
     }
 
-    /// Adds what only the servers know: the ID of a new object, or the name of a deleted one.
-    pub fn complete(&mut self, reply: &Reply) {
-        let Some(subject) = self.subjects.first_mut() else { return };
-        if let Some(name) = reply.header(DELETED) {
-            subject.name = truncated(&percent_decode_str(name).decode_utf8_lossy());
-        }
-        if let Some(field) = self.id_field
-            && let Ok(body) = serde_json::from_slice(&reply.body)
-            && !text(&body, field).is_empty()
-        {
-            subject.id = truncated(text(&body, field));
-        }
-    }
-
-    fn add(&mut self, action: Action, kind: &str, name: &str, id: &str) {
-        self.add_on_node(action, kind, name, id, "");
-    }
-
-    fn add_on_node(&mut self, action: Action, kind: &str, name: &str, id: &str, node: &str) {
-        if self.subjects.len() == SUBJECTS_MAX {
-            *self.omitted.get_or_insert(0) += 1;
-        } else {
-            let [kind, name, id, node] = [kind, name, id, node].map(truncated);
-            self.subjects.push(Subject { action, kind, name, id, node });
-        }
-    }
-
-    fn add_registration(&mut self, body: &Value) {
-        self.add(Action::Write, "node", text(body, "Node"), "");
-        let service = field(body, "Service");
-        if service.is_object() {
-            self.add(Action::Write, "service", text(service, "Service"), text(service, "ID"));
-        }
-        let checks = field(body, "Checks").as_array().into_iter().flatten().chain([field(body, "Check")]);
-        for check in checks.filter(|check| check.is_object()) {
-            self.add(Action::Write, "check", text(check, "Name"), text(check, "CheckID"));
-        }
-    }
-
-    fn add_deregistration(&mut self, body: &Value) {
-        let node = text(body, "Node");
-        match (text(body, "ServiceID"), text(body, "CheckID")) {
-            ("", "") => self.add(Action::Delete, "node", node, ""),
-            ("", check) => self.add_on_node(Action::Delete, "check", "", check, node),
-            (service, _) => self.add_on_node(Action::Delete, "service", "", service, node),
-        }
-    }
-
-    /// Adds an operation of a transaction, unless it only reads.
-    fn add_operation(&mut self, operation: &Value) {
-        let present = |name| Some((name, field(operation, name))).filter(|(_, fields)| fields.is_object());
-        let Some((table, fields)) = ["KV", "Node", "Service", "Check"].into_iter().find_map(present) else { return };
-        let verb = text(fields, "Verb");
-        let action = match verb {
-            "set" | "cas" | "lock" | "unlock" => Action::Write,
-            "delete" | "delete-cas" | "delete-tree" => Action::Delete,
-            _ => return,
-        };
-
-        let row = field(fields, table);
-        match table {
-            "KV" => self.add(action, if verb == "delete-tree" { "key-prefix" } else { "key" }, text(fields, "Key"), ""),
-            "Node" => self.add(action, "node", text(row, "Node"), ""),
-            "Service" => {
-                self.add_on_node(action, "service", text(row, "Service"), text(row, "ID"), text(fields, "Node"))
-            }
-            _ => self.add_on_node(action, "check", text(row, "Name"), text(row, "CheckID"), text(row, "Node")),
-        }
+    /// The entry as it stands in a file, without the line break.
+    pub fn text(&self) -> String {
+        encode(self)
     }
 }
 
-/// The name of the object that a command deletes by its ID.
-pub fn deleted_name(command: &Command, store: &Store) -> Option<String> {
-    match command {
-        Command::Acl(AclCommand::Delete(AclKey::Policy(id))) => Some(store.acl().policy(*id)?.name.clone()),
-        Command::Acl(AclCommand::Delete(AclKey::Role(id))) => Some(store.acl().role(*id)?.name.clone()),
-        Command::Prepared(PreparedCommand::Delete(id)) => Some(store.prepared(*id)?.name.clone()),
-        Command::Mesh(MeshCommand::Intention(IntentionChange::DeleteById(id))) => {
-            let deleted = store.config_entries().intention_by_id(id)?;
-            Some(intention(&deleted.source_name, &deleted.destination_name))
-        }
-        _ => None,
-    }
-}
-
-/// Adds the result of [`deleted_name`] as a header, for the audit log of the agent that forwarded the request.
-pub fn with_deleted_name(reply: Reply, name: Option<&str>) -> Reply {
-    match name {
-        Some(name) if reply.status == 200 => {
-            reply.with(DELETED, utf8_percent_encode(&truncated(name), NON_ALPHANUMERIC).to_string())
-        }
-        _ => reply,
-    }
-}
-
-fn intention(source: &str, destination: &str) -> String {
-    if destination.is_empty() { String::new() } else { format!("{source} => {destination}") }
-}
-
-/// Looks up a field in any spelling that the handlers accept; `null` if it is absent.
-fn field<'a>(object: &'a Value, name: &str) -> &'a Value {
-    // An empty `name` is not looked up, because it would match a key that consists of underscores.
-    let found = if name.is_empty() { None } else { Object::of(object).ok().and_then(|object| object.get(name)) };
-    found.unwrap_or(&Value::Null)
-}
-
-fn text<'a>(object: &'a Value, name: &str) -> &'a str {
-    field(object, name).as_str().unwrap_or_default()
-}
-
-fn truncated(text: &str) -> String {
-    if text.len() > TEXT_MAX { format!("{}...", &text[..text.floor_char_boundary(TEXT_MAX)]) } else { text.to_owned() }
+/// A value in JSON, without characters that could control a terminal.
+fn encode(value: &impl Serialize) -> String {
+    let mut bytes = Vec::with_capacity(512);
+    serde_json::to_writer(&mut bytes, value).expect("a value with text for keys, in memory");
+    // JSON has already escaped the control characters below U+007F.
+    let is_plain = bytes.iter().fold(0, |highest, byte| highest.max(*byte)) < 0x7f;
+    let text = String::from_utf8(bytes).expect("JSON is text");
+    if is_plain { text } else { escape::line(&text) }
 }

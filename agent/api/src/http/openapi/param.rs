@@ -452,6 +452,8 @@ pub(crate) const ROLES: &[Param] =
     &[Param::new("policy", Text, "Only roles with the policy of this id.").invalid_status(500)];
 /// Filters the list of binding rules.
 pub(crate) const RULES: &[Param] = &[Param::new("authmethod", Text, "Only rules of this auth method.")];
+pub(crate) const HOLDER: &[Param] =
+    &[Param::new("holder", Switch, "Includes the holders of all logins, and not only of people; not in Consul.")];
 pub(crate) const EXPANDED: &[Param] =
     &[Param::new("expanded", Flag, "Includes the token's effective policies and roles.")];
 pub(crate) const MACHINES: &[Param] =
@@ -464,6 +466,15 @@ pub(crate) const WHY: &[Param] = &[
     Param::new("segment", Text, "The name of the resource."),
     Param::new("access", Word(&["read", "list", "write"]), "The access level to check.").required().invalid_status(400),
     Param::new("accessor", Text, "The accessor ID of the token; by default the caller's."),
+];
+/// The filters of `/v1/operator/audit`. Texts match in any case.
+pub(crate) const AUDIT: &[Param] = &[
+    Param::new("subject", Text, "Only requests with this text in the name, ID or node of a subject."),
+    Param::new("who", Text, "Only requests whose holder, token description or accessor contains this text."),
+    Param::new("kind", Text, "Only requests with a subject of this kind."),
+    Param::new("denied", Switch, "Lists denied requests instead of changes."),
+    Param::new("since", Duration, "Only requests within this time.").invalid_status(400),
+    Param::new("limit", Number, "Maximum number of requests: 100 by default, and at most 10,000.").invalid_status(400),
 ];
 pub(crate) const FORMAT: &[Param] = &[Param::new("format", Text, "`text` for plain text.")];
 pub(crate) const PRETTY: Param = Param::new("pretty", Flag, "Indented by four spaces, with a newline at the end.");

@@ -5,8 +5,10 @@ use super::responses::{ACL_DISABLED, INVALID_REQUEST, NOT_FOUND, TRUE};
 use crate::call::Method;
 use crate::http::acl;
 use crate::http::audit::Target;
-use crate::http::openapi::{json, list, one, param, words};
-use crate::http::properties::Property::{AtPrimary, CopiedRead, CopiedWrite, InConsul, OneAgent, Routine};
+use crate::http::openapi::{Other, json, list, one, param, words};
+use crate::http::properties::Property::{
+    AtPrimary, CopiedRead, CopiedWrite, InConsul, Login, OneAgent, OnlyReads, Routine, SignIn,
+};
 use crate::http::route::Permission::{Filtered, Open, Own, Read, Write};
 use crate::http::route::ServedBy::Catalog;
 use crate::http::route::{Body, Route};
@@ -14,8 +16,8 @@ use crate::http::wire::{
     WireBinding, WireExpanded, WireMethod, WirePolicy, WirePolicyListed, WireRole, WireTemplate, WireToken,
 };
 use lictor_bodies::acl::{
-    AclQuestion, AgentTokenGiven, AuthMethodDefinition, BindingRuleDefinition, BootstrapRequest, LoginRequest,
-    PolicyDefinition, RoleDefinition, TokenDefinition, Variables,
+    AclQuestion, AgentTokenGiven, AuthMethodDefinition, AuthUrlRequest, BindingRuleDefinition, BootstrapRequest,
+    CallbackRequest, LoginRequest, PolicyDefinition, RoleDefinition, TokenDefinition, Variables,
 };
 use lictor_catalog::acl::Resource;
 use std::collections::BTreeMap;
@@ -26,6 +28,8 @@ const POLICY: Target = Target::named("acl-policy");
 const ROLE: Target = Target::named("acl-role");
 const AUTH_METHOD: Target = Target::Object { kind: "auth-method", name_field: "Name", id_field: "Name" };
 const BINDING_RULE: Target = Target::Object { kind: "binding-rule", name_field: "BindName", id_field: "ID" };
+
+const PROVIDER_FAILED: Other = words(500, "The provider is down or misconfigured; the text names it.");
 
 pub(super) const BOOTSTRAP: &[Route] =
     &[catalog_write(Method::Put, "/v1/acl/bootstrap", Open, Body::Json, acl::tokens::bootstrap)
@@ -41,13 +45,28 @@ pub(super) const ROUTES: &[Route] = &[
         .audits_write(LOGIN_TOKEN)
         .reads(json::<LoginRequest>())
         .or(&[ACL_DISABLED, words(403, "There is no such auth method, or its rules grant nothing."), INVALID_REQUEST])
-        .with(&[CopiedWrite]),
+        .with(&[CopiedWrite, Login]),
+    catalog_write(Method::Post, acl::oidc::AUTH_URL, Open, Body::Json, acl::oidc::auth_url)
+        .says("Begins a sign-in, and returns the address for the browser", &[], one::<acl::oidc::AuthUrl>())
+        .reads(json::<AuthUrlRequest>())
+        .or(&[ACL_DISABLED, words(403, "There is no such auth method."), PROVIDER_FAILED])
+        .with(&[OnlyReads, InConsul, SignIn]),
+    catalog_write(Method::Post, acl::oidc::CALLBACK, Open, Body::Json, acl::oidc::callback)
+        .says("Exchanges the provider's code for a token", &[], one::<WireToken<'_>>())
+        .audits_write(LOGIN_TOKEN)
+        .reads(json::<CallbackRequest>())
+        .or(&[ACL_DISABLED, words(403, "The sign-in is not valid, or the rules grant nothing."), PROVIDER_FAILED])
+        .with(&[CopiedWrite, Login, SignIn]),
+    get("/v1/internal/ui/oidc-auth-methods", Open, Catalog, acl::oidc::methods)
+        .says("The auth methods by which people sign in", &[param::DATACENTER], list::<acl::oidc::PublicMethod<'_>>())
+        .or(&[ACL_DISABLED])
+        .with(&[SignIn]),
     catalog_write(Method::Post, "/v1/acl/logout", Filtered, Body::None, acl::login::logout)
         .says("Deletes the caller's token, which must come from a login", &[], TRUE)
         .or(&[ACL_DISABLED])
         .with(&[CopiedWrite]),
     get("/v1/acl/tokens", Read(Resource::Acl), Catalog, acl::tokens::list)
-        .says("All tokens", &[param::READ, param::TOKENS], list::<WireToken<'_>>())
+        .says("All tokens", &[param::READ, param::TOKENS, param::HOLDER], list::<WireToken<'_>>())
         .or(&[ACL_DISABLED, INVALID_REQUEST])
         .with(&[CopiedRead]),
     get("/v1/acl/token/self", Own, Catalog, acl::tokens::own)
@@ -61,7 +80,11 @@ pub(super) const ROUTES: &[Route] = &[
         .or(&[ACL_DISABLED, INVALID_REQUEST])
         .with(&[CopiedWrite]),
     get("/v1/acl/token/{id}", Read(Resource::Acl), Catalog, acl::tokens::get)
-        .says("A token", &[param::READ, param::EXPANDED], &[json::<WireToken<'_>>(), json::<WireExpanded<'_>>()])
+        .says(
+            "A token",
+            &[param::READ, param::EXPANDED, param::HOLDER],
+            &[json::<WireToken<'_>>(), json::<WireExpanded<'_>>()],
+        )
         .or(&[ACL_DISABLED, INVALID_REQUEST])
         .with(&[CopiedRead]),
     catalog_write(Method::Put, "/v1/acl/token/{id}", Write(Resource::Acl), Body::Json, acl::tokens::put)

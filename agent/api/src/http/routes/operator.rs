@@ -11,7 +11,7 @@ use crate::http::route::ServedBy::{Agent, Catalog};
 use crate::http::route::{Body, Route};
 use crate::http::wire::WithQueryMeta;
 use crate::http::wire::restore::RestoreSummary;
-use crate::http::{acl, autopilot, bridge, keyring, operator, servers, snapshot, status, usage, wan};
+use crate::http::{acl, audit, autopilot, bridge, keyring, operator, servers, snapshot, status, usage, wan};
 use lictor_bodies::operator::{AutopilotSettings, GossipKey};
 use lictor_catalog::acl::Resource;
 use lictor_core::order::RecoveryPlan;
@@ -144,6 +144,25 @@ pub(super) const CLUSTER: &[Route] = &[
             one::<WithQueryMeta<usage::Report<'_>>>(),
         )
         .with(&[Urgent]),
+    get("/v1/operator/audit", Write(Resource::Acl), Catalog, operator::audit)
+        .says(
+            "Searches the audit logs of all servers; an addition to Consul's API",
+            &[param::DATACENTER, param::AUDIT],
+            one::<audit::Report>(),
+        )
+        .with(&[NoIndex]),
+    catalog_write(
+        Method::Post,
+        "/v1/operator/notify/test",
+        Write(Resource::Operator),
+        Body::None,
+        operator::test_notifications,
+    )
+    .says(
+        "Sends a test message from every server for each notify block; an addition to Consul's API",
+        &[param::DATACENTER],
+        list::<operator::NotificationTest>(),
+    ),
 ];
 
 pub(super) const RECOVERY: &[Route] = &[

@@ -3,7 +3,7 @@
 use super::date::rfc3339;
 use super::{Each, Encoded, go};
 use crate::acl::digest;
-use crate::call::Shown;
+use crate::call::{Encoding, Form, Shown};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use lictor_base::time::format_duration;
@@ -228,6 +228,9 @@ pub(in crate::http) struct WireToken<'a> {
     local: bool,
     #[serde(skip_serializing_if = "str::is_empty")]
     auth_method: &'a str,
+    /// The person who has signed in. With `?holder`, other logins have it too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    holder: Option<WireHolder<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     expiration_time: Option<String>,
     create_time: String,
@@ -236,8 +239,25 @@ pub(in crate::http) struct WireToken<'a> {
     modify_index: u64,
 }
 
+/// The identity behind a login. The subject identifies it among the logins of one auth method.
+#[derive(JsonSchema, Serialize)]
+#[schemars(rename = "AclTokenHolder")]
+#[serde(rename_all = "PascalCase")]
+struct WireHolder<'a> {
+    name: &'a str,
+    subject: &'a str,
+}
+
+impl<'a> WireHolder<'a> {
+    /// By default only people are shown, so that the tokens of other logins look as in Consul.
+    fn of(row: &'a AclRow, form: &Form) -> Option<Self> {
+        let AclRow::HeldToken(_, holder) = row else { return None };
+        (holder.is_person || *form == Form::Holders).then_some(Self { name: &holder.name, subject: &holder.subject })
+    }
+}
+
 impl<'a> WireToken<'a> {
-    fn of(token: &'a Token, linked: &'a Linked) -> Self {
+    fn of(token: &'a Token, linked: &'a Linked, form: &Form) -> Self {
         let Token {
             accessor,
             secret,
@@ -269,6 +289,7 @@ impl<'a> WireToken<'a> {
             local: *local,
             auth_method: method,
             expiration_time: expires_ms.map(|ms| prefer(&written.expiry, rfc3339(ms))),
+            holder: WireHolder::of(&linked.row, form),
             create_time: prefer(&written.creation, rfc3339(*created_ms)),
             create_index: create_index.0,
             modify_index: modify_index.0,
@@ -412,12 +433,16 @@ impl From<PolicyTemplate> for WireTemplate {
 
 /// Encodes one policy, role, token, auth method or binding rule.
 pub fn acl_row(linked: &Linked, shown: Shown, pretty: bool) -> Vec<u8> {
+    row_as(linked, shown, &Form::Plain, pretty)
+}
+
+fn row_as(linked: &Linked, shown: Shown, form: &Form, pretty: bool) -> Vec<u8> {
     match &linked.row {
         AclRow::Policy(policy) => go::to_vec(&WirePolicy::from(&**policy), pretty, ROW_SIZE),
         AclRow::Role(role) => go::to_vec(&WireRole::of(role, linked), pretty, ROW_SIZE),
-        AclRow::Token(token) | AclRow::SpelledToken(token, _) => {
+        AclRow::Token(token) | AclRow::SpelledToken(token, _) | AclRow::HeldToken(token, _) => {
             let id = (shown == Shown::WithId).then_some(token.secret.reveal());
-            go::to_vec(&WireToken { id, ..WireToken::of(token, linked) }, pretty, ROW_SIZE)
+            go::to_vec(&WireToken { id, ..WireToken::of(token, linked, form) }, pretty, ROW_SIZE)
         }
         AclRow::Method(method) => go::to_vec(&WireMethod::from(&**method), pretty, ROW_SIZE),
         AclRow::Binding(rule) => go::to_vec(&WireBinding::from(&**rule), pretty, ROW_SIZE),
@@ -425,10 +450,11 @@ pub fn acl_row(linked: &Linked, shown: Shown, pretty: bool) -> Vec<u8> {
 }
 
 /// Encodes the result of an ACL query: a row, a list, or the error for a missing one.
-pub(super) fn rows(query: &Query, found: &[Linked], pretty: bool) -> Encoded {
+pub(super) fn rows(query: &Query, found: &[Linked], encoding: &Encoding) -> Encoded {
+    let Encoding { form, pretty, .. } = encoding;
     let Query::Acl(query) = query else { return Encoded::no("ACL not found") };
     let single_row = |missing: &'static str| match found {
-        [linked, ..] => Encoded::json(acl_row(linked, Shown::Plain, pretty)),
+        [linked, ..] => Encoded::json(row_as(linked, Shown::Plain, form, *pretty)),
         [] => Encoded::no(missing),
     };
     match query {
@@ -443,7 +469,8 @@ pub(super) fn rows(query: &Query, found: &[Linked], pretty: bool) -> Encoded {
         | AclQuery::Tokens(_)
         | AclQuery::Methods
         | AclQuery::Bindings { .. } => {
-            Encoded::json(go::to_vec(&Each(found.iter().map(WireRow::listed)), pretty, found.len() * ROW_SIZE + 2))
+            let rows = found.iter().map(|linked| WireRow::listed(linked, form));
+            Encoded::json(go::to_vec(&Each(rows), *pretty, found.len() * ROW_SIZE + 2))
         }
     }
 }
@@ -463,11 +490,13 @@ enum WireRow<'a> {
 }
 
 impl<'a> WireRow<'a> {
-    fn listed(linked: &'a Linked) -> Self {
+    fn listed(linked: &'a Linked, form: &Form) -> Self {
         match &linked.row {
             AclRow::Policy(policy) => Self::Policy((&**policy).into()),
             AclRow::Role(role) => Self::Role(WireRole::of(role, linked)),
-            AclRow::Token(token) | AclRow::SpelledToken(token, _) => Self::Token(WireToken::of(token, linked)),
+            AclRow::Token(token) | AclRow::SpelledToken(token, _) | AclRow::HeldToken(token, _) => {
+                Self::Token(WireToken::of(token, linked, form))
+            }
             AclRow::Method(method) => Self::Method(WireMethod { config: None, ..(&**method).into() }),
             AclRow::Binding(rule) => Self::Binding((&**rule).into()),
         }
@@ -495,7 +524,7 @@ impl<'a> WireExpanded<'a> {
             _ => None,
         };
         Some(Self {
-            token: WireToken::of(row, token),
+            token: WireToken::of(row, token, &Form::Plain),
             expanded_policies: or_null(policies.iter().map(|policy| (&**policy).into()).collect()),
             expanded_roles: or_null(roles.iter().filter_map(role).collect()),
             namespace_policies: None,

@@ -111,7 +111,7 @@ pub(super) fn plain(query: &Query, rows: &Rows, encoding: &Encoding, datacenter:
             go::to_vec(&shown, pretty, sessions.len() * ROW + 2)
         }
         Rows::PreparedQueries(queries) => return prepared(query, queries, pretty),
-        Rows::Acl(found) => return acl::rows(query, found, pretty),
+        Rows::Acl(found) => return acl::rows(query, found, encoding),
         Rows::Invitations(rows) => go::to_vec(&Each(rows.iter().map(WireInvitation::from)), pretty, rows.len() * ROW),
         Rows::Machines(rows) => {
             go::to_vec(&Each(rows.iter().map(|row| WireMachine::from(&**row))), pretty, rows.len() * ROW)

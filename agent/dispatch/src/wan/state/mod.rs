@@ -166,6 +166,17 @@ impl Federation {
         self.state().servers.get(&address).map(|server| server.datacenter.clone())
     }
 
+    /// Whether all live servers of a datacenter can read the rows of this feature level. While none is known to live, as
+    /// after a partition, the others decide.
+    pub(crate) fn supports(&self, datacenter: &str, level: u32) -> bool {
+        let view = Arc::clone(&self.state().view);
+        let servers = view.members.iter().filter_map(|member| Some((!member.is_live(), ServerTags::of(member)?)));
+        let levels = servers
+            .filter(|(_, server)| server.datacenter == datacenter)
+            .map(|(is_down, server)| (is_down, server.level));
+        levels.min().is_some_and(|(_, lowest)| lowest >= level)
+    }
+
     pub(crate) fn knows(&self, datacenter: &str) -> bool {
         self.has_others() && self.state().knows(datacenter)
     }

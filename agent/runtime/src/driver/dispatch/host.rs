@@ -1,17 +1,20 @@
 //! The I/O that the request path of `lictor_dispatch` needs, on real threads, sockets and clocks.
 
 use super::Dispatcher;
+use crate::driver::audit::ForwardedRecord;
 use crate::limits::rates::RateExceeded;
 use crate::net::{dial, join};
 use crate::os::clock::{self, time_until};
 use crate::os::throttle::throttled;
 use crate::os::{machine, task};
+use crate::remote::notify;
 use crate::rpc::subscription;
 use crate::storage::datadir;
 use crate::telemetry::meter::Metric;
 use lictor_api::acl::{ANYONE, TokenResolver};
 use lictor_api::ca::{authority, ingress, intermediate};
 use lictor_api::call::{AgentAction, Call, Certify, Read, Reply, Subject, Survey};
+use lictor_api::http::audit::{Findings, Search, SearchError};
 use lictor_api::http::{self, Context, autopilot, wire};
 use lictor_api::hub::{Found, Unheard};
 use lictor_api::rpc::request::Request as _;
@@ -26,7 +29,8 @@ use lictor_core::effect::{Answer, WriteError};
 use lictor_core::unserved::Unserved;
 use lictor_core::view::{LocalView, View};
 use lictor_dispatch::cache::subscription::Subscriber;
-use lictor_dispatch::host::{Attempt, Clock, Host, Machine, Operation, StateMachine, Transport};
+use lictor_dispatch::host::{Attempt, AuditLine, Clock, Host, Machine, Operation, StateMachine, Transport};
+use lictor_dispatch::notify::state::{Delivery, DeliveryError};
 use lictor_dispatch::servers::state::Timing;
 use lictor_dispatch::state::State;
 use std::net::{IpAddr, SocketAddr};
@@ -62,6 +66,10 @@ impl Host for Dispatcher {
             throttled!(debug, "a call is over {limit}, which is not enforced");
         }
         refusal
+    }
+
+    fn begin_audit_line(&self, call: &Call) -> Option<Box<dyn AuditLine + '_>> {
+        Some(ForwardedRecord::begin(self, call)?)
     }
 }
 
@@ -166,6 +174,10 @@ impl StateMachine for Dispatcher {
 }
 
 impl Transport for Dispatcher {
+    async fn deliver(&self, delivery: Delivery<'_>) -> Result<(), DeliveryError> {
+        notify::deliver(delivery).await
+    }
+
     async fn exchange(&self, request: RpcRequest) -> Result<RpcResponse, RpcError> {
         let is_forwarded = matches!(request.path, "/call" | lictor_api::rpc::SUBMIT);
         let is_counted = is_forwarded || request.path == TokenLookup::PATH;
@@ -259,6 +271,12 @@ impl Machine for Dispatcher {
                 wire::reply(&context, call, &host.unwrap_or_default())
             }
         }
+    }
+
+    async fn search_audit_log(&self, search: Search) -> Result<Findings, SearchError> {
+        let audit = self.audit.as_ref().ok_or(SearchError::NoLog)?;
+        audit.note_servers(&self.view());
+        audit.search(search).await
     }
 
     fn generate_key(&self) -> Result<authority::Key, impl std::fmt::Display> {

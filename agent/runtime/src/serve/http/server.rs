@@ -30,6 +30,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use lictor_api::call::{Call, Method, Params, Reply, Source};
+use lictor_api::http::audit::LOGGED;
 use lictor_api::http::route::Body;
 use lictor_api::http::{answer, routes, wire};
 use lictor_base::origin::{self, Origins};
@@ -271,7 +272,7 @@ async fn serve_request(request: Request<Incoming>, connection: &Connection) -> H
 
     let mut audit = dispatcher.begin_audit(&call).await;
     let execution = pin!(execute(call, streamed, connection));
-    let (reply, stream) = match &mut audit {
+    let (mut reply, stream) = match &mut audit {
         Some(record) => {
             record.unless_closing(execution).await.unwrap_or_else(|reply| (answer::finish(reply, facts), None))
         }
@@ -279,6 +280,9 @@ async fn serve_request(request: Request<Incoming>, connection: &Connection) -> H
     };
     if let Some(line) = audit {
         line.finish(&reply).await;
+    }
+    if head.method != http::Method::GET {
+        reply = reply.without(&[LOGGED]);
     }
 
     // A load balancer can send the next request to another server only if it comes on a new connection.

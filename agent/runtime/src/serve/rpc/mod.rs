@@ -31,6 +31,7 @@ use http_body_util::Either;
 use hyper::body::{Body as _, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use lictor_api::call::{Call, Params};
 use lictor_api::rpc::request::Request as _;
 use lictor_api::rpc::restore::{RestoreRequest, SaveBeforeRestoreRequest};
 use lictor_api::rpc::transport::RpcError;
@@ -46,6 +47,7 @@ use lictor_core::event::Event;
 use lictor_core::unserved::Unserved;
 use lictor_dispatch::admission;
 use lictor_dispatch::admission::state::Class;
+use lictor_dispatch::host::Host as _;
 use lictor_dispatch::port::enrol;
 use lictor_dispatch::port::restore_plan::RestoreBase;
 use lictor_dispatch::port::{self, Endpoint, MESSAGE_MAX, Peer, PeerConnection, PortError, Unary};
@@ -478,6 +480,12 @@ async fn restore(body: Incoming, connection: &Connection) -> Result<PortResponse
     let head = timeout(BODY_TIMEOUT, frames.next()).await.or(Err(Malformed))??.ok_or(Malformed)?;
     let request: RestoreRequest = rpc::decode_request(&head)?;
     let dispatcher = &connection.dispatcher;
+    let call = Call {
+        token: request.token.reveal().to_owned(),
+        agent: connection.caller.hello().map(|hello| hello.name.as_str().into()),
+        ..Call::new(lictor_api::call::Method::Put, "/v1/snapshot", Params::default())
+    };
+    let line = if request.options.is_dry_run { None } else { dispatcher.begin_audit_line(&call) };
 
     // Authorize first: only then may the caller upload an archive into memory, and keep its connection open.
     let result = async {
@@ -485,7 +493,11 @@ async fn restore(body: Incoming, connection: &Connection) -> Result<PortResponse
         let _restore = connection.restores.subscribe();
         dispatcher.restore_here(ChannelBody::relayed(frames), request).await
     };
-    Ok(reply(StatusCode::OK, rpc::encode(&result.await.unwrap_or_else(|refusal| refusal))))
+    let mut response = result.await.unwrap_or_else(|refusal| refusal);
+    if let Some(line) = line {
+        line.finish(Some(&mut response));
+    }
+    Ok(reply(StatusCode::OK, rpc::encode(&response)))
 }
 
 /// Reads the first frame, and returns the sender's engine ID. The stream is refused if it is for another engine: the
