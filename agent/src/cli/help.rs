@@ -16,7 +16,7 @@ const TASKS: [(&str, &[&str]); 9] = [
     ),
     ("STORE AND COORDINATE", &["kv", "lock", "event"]),
     ("KEEP CONFIGURATION IN FILES", &["apply", "export"]),
-    ("SECURE THE CLUSTER", &["secure", "acl", "login", "logout", "tls", "keygen", "keyring"]),
+    ("SECURE THE CLUSTER", &["secure", "acl", "login", "logout", "audit", "tls", "keygen", "keyring"]),
     ("OPERATE THE CLUSTER", &["members", "join", "force-leave", "rtt", "operator", "snapshot", "migrate"]),
     ("RUN A SERVICE MESH", &["connect", "intention", "config"]),
     ("OTHER", &["completion", "version"]),

@@ -11,6 +11,7 @@ mod agent;
 mod apply;
 mod args;
 mod argv;
+mod audit;
 mod catalog;
 mod check;
 mod child;
@@ -89,6 +90,7 @@ enum Verb {
 const VERBS: &[Verb] = &[
     Verb::Group("acl", "Manages ACL tokens, policies, roles and logins", acl::VERBS),
     Verb::Leaf("apply", "Makes the cluster's configuration match a directory", apply::arguments, apply::run),
+    Verb::Leaf("audit", "Finds out who has changed what", audit::arguments, audit::run),
     Verb::Group(
         "catalog",
         "Lists datacenters, nodes and services",
@@ -172,7 +174,7 @@ const VERBS: &[Verb] = &[
     ),
     Verb::Leaf("leave", "Makes the agent leave the cluster and stop", leave::arguments, leave::run),
     Verb::Leaf("lock", "Runs a program while a lock is held", lock::arguments, lock::run),
-    Verb::Leaf("login", "Exchanges an auth method's credential for an ACL token", login::arguments, login::run),
+    Verb::Leaf("login", "Signs in, or exchanges a credential for an ACL token", login::arguments, login::run),
     Verb::Leaf("logout", "Deletes the token of a login", login::logout_arguments, login::logout),
     Verb::Leaf("maint", "Enables or disables maintenance of the node or a service", maint::arguments, maint::run),
     Verb::Leaf("members", "Lists the members of the cluster", members::arguments, members::run),
@@ -205,6 +207,12 @@ const VERBS: &[Verb] = &[
                         operator::autopilot::state,
                     ),
                 ],
+            ),
+            Verb::Leaf(
+                "notify",
+                "Tests the servers' notifications",
+                operator::notify::arguments,
+                operator::notify::run,
             ),
             Verb::Group(
                 "raft",

@@ -10,7 +10,7 @@ use clap::{Arg, ArgMatches, Command};
 use lictor_config::flags::switch;
 use serde_json::Value;
 
-const METHOD: &str = "/v1/acl/auth-method";
+pub(super) const METHOD: &str = "/v1/acl/auth-method";
 /// The flags of the `kubernetes` type, and the fields of `Config` that they set.
 const KUBERNETES_FLAGS: [(&str, &str); 3] = [
     ("kubernetes-host", "Host"),
@@ -18,7 +18,7 @@ const KUBERNETES_FLAGS: [(&str, &str); 3] = [
     ("kubernetes-service-account-jwt", "ServiceAccountJWT"),
 ];
 
-fn path(name: &str) -> String {
+pub(super) fn path(name: &str) -> String {
     format!("{METHOD}/{}", escape(name))
 }
 
@@ -91,7 +91,7 @@ fn apply_flags(matches: &ArgMatches, old: AuthMethod) -> Result<AuthMethod, Comm
 }
 
 pub(crate) fn create_arguments(command: Command) -> Command {
-    let flags = [name(), text("type", "TYPE", "jwt or kubernetes")];
+    let flags = [name(), text("type", "TYPE", "jwt, kubernetes or oidc")];
     client::server_options(command.args(flags).args(content_flags()).args(show::flags()))
 }
 

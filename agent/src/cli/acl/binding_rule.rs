@@ -2,13 +2,13 @@
 
 use super::objects::{BindingRule, Variables};
 use super::show::{self, Printer};
-use super::{delete as delete_row, flag_value, is_on, put, required, resolve_id, selector, text};
+use super::{delete as delete_row, flag_value, holders, is_on, put, required, resolve_id, selector, text};
 use crate::cli::client::{self, Client};
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
 use lictor_config::flags::switch;
 
-const RULE: &str = "/v1/acl/binding-rule";
+pub(super) const RULE: &str = "/v1/acl/binding-rule";
 
 fn content_flags() -> [Arg; 5] {
     [
@@ -123,5 +123,10 @@ pub(crate) fn delete(matches: &ArgMatches, environment: &Environment) -> Result<
     let start = id(matches)?;
     let client = environment.client(matches)?;
     let id = by_id(&client, &start)?;
-    delete_row(&client, &format!("{RULE}/{id}"), "binding rule", &id)
+    let path = format!("{RULE}/{id}");
+    // If the rule cannot be read, its deletion fails too, with Consul's message.
+    let rule = client.get::<BindingRule>(&path, &[]);
+    let output = delete_row(&client, &path, "binding rule", &id)?;
+    let stderr = rule.map(|rule| holders::remaining_note(&client, &rule.auth_method)).unwrap_or_default();
+    Ok(Output { stderr, ..output })
 }

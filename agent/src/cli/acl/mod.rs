@@ -4,7 +4,8 @@
 //! `logout` are separate commands, in `cli::login`.
 //!
 //! `VERBS` lists the commands. Each kind of object has a file with its flags and requests: `token`, `policy`, `role`,
-//! `auth_method`, `binding_rule` and `templated_policy`. `bootstrap`, `agent_token` and `why` are single commands.
+//! `auth_method`, `binding_rule` and `templated_policy`. `bootstrap`, `agent_token`, `sso` and `why` are single
+//! commands. `holders` finds and deletes the tokens of one person.
 //!
 //! `objects` defines the JSON of the objects, and the text that is printed for each. `show` has the output flags, the
 //! choice of text or JSON, and the helpers that align lines. `grants` has the flags for what a token or a role grants,
@@ -16,10 +17,12 @@ pub(crate) mod auth_method;
 pub(crate) mod binding_rule;
 pub(crate) mod bootstrap;
 mod grants;
+mod holders;
 mod objects;
 pub(crate) mod policy;
 pub(crate) mod role;
 mod show;
+mod sso;
 pub(crate) mod templated_policy;
 mod templates;
 pub(crate) mod token;
@@ -93,6 +96,7 @@ pub(super) const VERBS: &[Verb] = &[
         ],
     ),
     Verb::Leaf("set-agent-token", "Sets one of the agent's tokens", agent_token::arguments, agent_token::run),
+    Verb::Leaf("sso", "Sets up single sign-on by OpenID Connect", sso::arguments, sso::run),
     Verb::Group(
         "templated-policy",
         "Shows the built-in policy templates",
@@ -118,8 +122,8 @@ pub(super) const VERBS: &[Verb] = &[
                 token::clone,
             ),
             Verb::Leaf("create", "Creates a token", token::create_arguments, token::create),
-            Verb::Leaf("delete", "Deletes a token", token::delete_arguments, token::delete),
-            Verb::Leaf("list", "Lists the tokens", show::list_arguments, token::list),
+            Verb::Leaf("delete", "Deletes a token, or all tokens of a person", token::delete_arguments, token::delete),
+            Verb::Leaf("list", "Lists the tokens", token::list_arguments, token::list),
             Verb::Leaf("read", "Shows a token", token::read_arguments, token::read),
             Verb::Leaf("update", "Changes a token", token::update_arguments, token::update),
         ],

@@ -190,15 +190,31 @@ pub(in crate::cli) struct Token {
     pub(super) local: bool,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(super) auth_method: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::cli) holder: Option<Holder>,
     /// The token's lifetime. Only requests have this field.
     #[serde(rename = "ExpirationTTL", skip_serializing_if = "String::is_empty")]
     pub(super) ttl: String,
     #[serde(skip_serializing_if = "String::is_empty")]
-    pub(super) expiration_time: String,
+    pub(in crate::cli) expiration_time: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(super) create_time: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(super) hash: String,
+}
+
+/// The identity behind a login.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(in crate::cli) struct Holder {
+    pub(in crate::cli) name: String,
+    pub(super) subject: String,
+}
+
+impl std::fmt::Display for Holder {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} (Subject: {})", table::printable(&self.name), table::printable(&self.subject))
+    }
 }
 
 impl Token {
@@ -210,6 +226,7 @@ impl Token {
             .line("Description", &self.description)
             .line("Local", self.local)
             .line_if_set("Auth Method", method)
+            .line_if_set("Holder", &self.holder.as_ref().map(Holder::to_string).unwrap_or_default())
             .line("Create Time", &self.create_time)
             .line_if_set("Expiration Time", &self.expiration_time)
             .meta(meta, &self.hash, self.create_index, self.modify_index)

@@ -2,7 +2,7 @@
 
 use super::objects::{Expanded, Token};
 use super::show::{self, Printer};
-use super::{delete as delete_row, flag_value, grants, is_on, put, resolve_id, selector, text};
+use super::{delete as delete_row, flag_value, grants, holders, is_on, put, resolve_id, selector, text};
 use crate::cli::client::{self, Client};
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
@@ -129,7 +129,7 @@ pub(crate) fn read(matches: &ArgMatches, environment: &Environment) -> Result<Ou
         let expanded: Expanded = client.get(&path, &[("expanded", "true".to_owned())]).map_err(context)?;
         show.output(&expanded)
     } else {
-        show.output(&client.get::<Token>(&path, &[]).map_err(context)?)
+        show.output(&client.get::<Token>(&path, &[holders::ALL]).map_err(context)?)
     };
     Ok(Output { stderr: note.to_owned(), ..output })
 }
@@ -180,15 +180,36 @@ pub(crate) fn clone(matches: &ArgMatches, environment: &Environment) -> Result<O
     Ok(Output { stderr: note.to_owned(), ..show.output(&stored) })
 }
 
+fn holder_flags() -> [Arg; 2] {
+    [
+        selector("holder", "NAME", "The tokens of the logins with this name or subject"),
+        selector("method", "NAME", "Only tokens of this auth method"),
+    ]
+}
+
+pub(crate) fn list_arguments(command: Command) -> Command {
+    show::list_arguments(command.args(holder_flags()))
+}
+
 pub(crate) fn list(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
-    show::list::<Vec<Token>>(matches, environment, "/v1/acl/tokens", &[], "token list")
+    let show = Printer::read(matches)?;
+    let mut tokens = holders::tokens(&environment.client(matches)?, flag_value(matches, "method"))?;
+    if let Some(holder) = flag_value(matches, "holder") {
+        tokens.retain(|token| holders::is_held_by(token, &holder));
+    }
+    Ok(show.output(&tokens))
 }
 
 pub(crate) fn delete_arguments(command: Command) -> Command {
-    client::server_options(command.args(selector_flags()))
+    let [holder, method] = holder_flags();
+    let holder = holder.conflicts_with_all(["accessor-id", "id"]);
+    client::server_options(command.args(selector_flags()).args([holder, method.requires("holder")]))
 }
 
 pub(crate) fn delete(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    if let Some(holder) = flag_value(matches, "holder") {
+        return holders::delete(&environment.client(matches)?, &holder, flag_value(matches, "method"));
+    }
     let (start, note) = required(matches, "Must specify the -accessor-id parameter")?;
     let client = environment.client(matches)?;
     let accessor = by_id(&client, &start)?;

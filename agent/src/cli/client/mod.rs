@@ -179,6 +179,9 @@ impl Client {
             }
             body.extend_from_slice(&chunk);
         }
+        if response.status() == 403 && body.ends_with(b"ACL not found") && self.options.has_login_file() {
+            body.extend_from_slice(b": your login has ended; run `lictor login` again");
+        }
         let headers = std::mem::take(response.headers_mut());
         Ok(Response::new(response.status().as_u16(), headers, body).with_address(address))
     }

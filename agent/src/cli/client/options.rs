@@ -12,10 +12,13 @@ use lictor_config::encoding::read_text;
 use lictor_config::flags::switch;
 use lictor_pki::{ServerTrust, TrustStore};
 use lictor_runtime::tls;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use rustls::sign::SingleCertAndKey;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+const FILE_NAME_ESCAPES: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.');
 
 /// Adds the options of every client command.
 pub(crate) fn options(command: Command) -> Command {
@@ -74,6 +77,29 @@ impl Options {
     pub(crate) fn read(matches: &ArgMatches, env: &dyn Fn(&str) -> Option<String>) -> Result<Self, ClientError> {
         let given = |flag: &str| matches.try_get_one::<String>(flag).ok().flatten().cloned();
         Self::resolve(&given, matches.try_get_one::<bool>("stale").ok().flatten() == Some(&true), env)
+    }
+
+    /// As [`Options::read`], but ignores every token: that of an earlier login may have ended, or its file may be gone.
+    pub(crate) fn without_token(
+        matches: &ArgMatches,
+        env: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<Self, ClientError> {
+        let given =
+            |flag: &str| matches.try_get_one::<String>(flag).ok()?.filter(|_value| !flag.starts_with("token")).cloned();
+        Self::resolve(&given, false, &|name| if name.contains("_HTTP_TOKEN") { None } else { env(name) })
+    }
+
+    /// The file for the token of a person's login at this agent. No command reads it unless it is named.
+    pub(crate) fn login_file(&self) -> Option<PathBuf> {
+        let name = utf8_percent_encode(&self.address(), FILE_NAME_ESCAPES).to_string();
+        Some(login_directory()?.join(name))
+    }
+
+    /// Whether the token is in a file that [`Self::login_file`] has named.
+    pub(super) fn has_login_file(&self) -> bool {
+        self.token_file
+            .as_ref()
+            .is_some_and(|file| login_directory().is_some_and(|directory| file.starts_with(directory)))
     }
 
     /// As [`Options::read`]; `given` looks up the value of a flag.
@@ -255,6 +281,10 @@ impl Options {
             None => lictor_base::redact::url(&self.base),
         }
     }
+}
+
+fn login_directory() -> Option<PathBuf> {
+    Some(std::env::home_dir()?.join(".lictor").join("logins"))
 }
 
 /// Removes the port from a TLS server name written as `host:port`.

@@ -51,6 +51,13 @@ pub(crate) fn describe_exit(status: ExitStatus) -> String {
     format!("signal: {word}")
 }
 
+/// Returns standard output, and directs what this process and its children write there to standard error.
+pub(crate) fn take_stdout() -> io::Result<impl io::Write> {
+    let own = std::os::fd::AsFd::as_fd(&io::stdout()).try_clone_to_owned()?;
+    nix::unistd::dup2_stdout(io::stderr())?;
+    Ok(std::fs::File::from(own))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -31,3 +31,8 @@ pub(crate) fn describe_exit(status: ExitStatus) -> String {
         code => format!("exit status {code}"),
     }
 }
+
+/// Returns standard output. No browser of Windows writes to it.
+pub(crate) fn take_stdout() -> io::Result<impl io::Write> {
+    Ok(io::stdout())
+}
