@@ -7,6 +7,7 @@
 import { ACL_KINDS } from './api/acl.js';
 import { probeDatacenter } from './api/datacenters.js';
 import { findHiddenResources } from './api/permissions.js';
+import { CALLBACK_PATH, handOverRedirect, loadSignInMethods } from './api/sso.js';
 import { shareTokenWithOpenedTabs } from './api/token.js';
 import { startWatching } from './api/watch.js';
 import { unreachableView } from './components/datacenters.js';
@@ -162,22 +163,33 @@ function moveRowFocus(step) {
   links[Math.max(0, focused + step)]?.focus();
 }
 
-addEventListener(RENDER_EVENT, render);
-addEventListener('popstate', renderImmediately);
-addEventListener('click', handleClick);
-addEventListener('keydown', handleShortcut);
-byId('open-find').onclick = openFindDialog;
-byId('skip').onclick = () => byId('main').focus();
-setInterval(scheduleRender, RENDER_INTERVAL_MS);
-setTimeout(scheduleRender, SKELETON_DELAY_MS);
+function start() {
+  addEventListener(RENDER_EVENT, render);
+  addEventListener('popstate', renderImmediately);
+  addEventListener('click', handleClick);
+  addEventListener('keydown', handleShortcut);
+  byId('open-find').onclick = openFindDialog;
+  byId('skip').onclick = () => byId('main').focus();
+  setInterval(scheduleRender, RENDER_INTERVAL_MS);
+  setTimeout(scheduleRender, SKELETON_DELAY_MS);
 
-initializeFooter();
-startWatching();
-render();
-if (isRemote) {
-  probeDatacenter();
+  initializeFooter();
+  startWatching();
+  render();
+  if (isRemote) {
+    probeDatacenter();
+  }
+  if (agent.aclEnabled) {
+    shareTokenWithOpenedTabs();
+    findHiddenResources();
+    loadSignInMethods();
+  }
 }
-if (agent.aclEnabled) {
-  shareTokenWithOpenedTabs();
-  findHiddenResources();
+
+if (currentPath() === CALLBACK_PATH) {
+  handOverRedirect();
+  const explanation = 'The sign-in continues in the tab in which you began it. You can close this window.';
+  patch('main', html('h1', 'Sign in'), mutedParagraph(explanation));
+} else {
+  start();
 }

@@ -23,7 +23,7 @@ export function idOf(object) {
 
 /** @param {AclObject} object */
 export function nameOf(object) {
-  return object.Name || object.Description || idOf(object);
+  return object.Name || object.Holder?.Name || object.Description || idOf(object);
 }
 
 /** @param {AclObject} object */
@@ -44,12 +44,17 @@ export function queryOwnToken() {
   return cachedQuery('/v1/acl/token/self');
 }
 
+/** Deletes this tab's token, which must be that of a login. */
+export function logOut() {
+  return request('POST', '/v1/acl/logout');
+}
+
 /**
  * @param {AclKind} kind
  * @returns {Cached<AclObject[]>}
  */
 export function queryAclObjects(kind) {
-  return cachedQuery(`/v1/acl/${PLURALS[kind]}`);
+  return cachedQuery(`/v1/acl/${PLURALS[kind]}${kind === 'token' ? '?holder' : ''}`);
 }
 
 /**
@@ -58,7 +63,7 @@ export function queryAclObjects(kind) {
  * @returns {Cached<AclObject>}
  */
 export function queryAclObject(kind, id) {
-  return cachedQuery(endpoint(kind, id));
+  return cachedQuery(`${endpoint(kind, id)}${kind === 'token' ? '?holder' : ''}`);
 }
 
 /** @returns {ApiResponse<Invitation[]> | undefined} */

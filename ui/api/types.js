@@ -285,6 +285,13 @@
  */
 
 /**
+ * An auth method by which people sign in.
+ * @typedef {object} SignInMethod
+ * @property {string} Name
+ * @property {string} DisplayName
+ */
+
+/**
  * A token, a policy or a role.
  * @typedef {object} AclObject
  * @property {string} [ID] Only a policy or a role has this field.
@@ -295,6 +302,7 @@
  * @property {string} [SecretID]
  * @property {boolean} [Local]
  * @property {string} [AuthMethod]
+ * @property {{Name: string, Subject: string}} [Holder] Who has logged in for the token.
  * @property {string} [CreateTime]
  * @property {string} [ExpirationTime]
  * @property {string} [ExpirationTTL] Sent only to create a token.

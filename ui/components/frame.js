@@ -19,7 +19,7 @@ import {
 } from '../store.js';
 import { datacenterSelector } from './datacenters.js';
 import { textLink } from './elements.js';
-import { needsSignIn, signInUrl } from './sign-in.js';
+import { needsSignIn, personName, signInUrl } from './sign-in.js';
 import { serverStatus } from './status.js';
 import { severityOf } from './trouble.js';
 
@@ -82,6 +82,8 @@ export function renderFrame() {
   byId('vital').setAttribute('href', pageUrl('cluster'));
   patch('vital', serverBars(), serverSummary());
   patch('source', dataSource());
+  const person = personName();
+  patch('who', person && html('a', { href: pageUrl('access'), label: `Signed in as ${person}` }, person));
 
   const { severity, content } = banner();
   byId('banner').className = severity;

@@ -72,6 +72,10 @@ function identity() {
   if (ownToken === null) {
     return 'The token of this tab is not valid. It may have expired or been deleted.';
   }
+  if (ownToken?.Holder) {
+    const end = formatClockTime(ownToken.ExpirationTime ?? '');
+    return ['You are signed in as ', html('b', ownToken.Holder.Name), `, until ${end} or until this tab closes.`];
+  }
   return ['This tab uses the token ', html('b', ownToken ? nameOf(ownToken) : '…'), ' until it closes.'];
 }
 
@@ -96,6 +100,7 @@ function objectList(kind) {
     idOf(object),
     object.Description,
     object.AuthMethod,
+    object.Holder?.Subject,
     ...grantsOf(object).map(({ text }) => text),
   ]);
   const permission = writePermission('acl');
@@ -118,7 +123,7 @@ function objectList(kind) {
 function columnsOf(kind) {
   /** @type {Column<AclObject>} */
   const name = {
-    heading: kind === 'token' ? 'Description' : 'Name',
+    heading: kind === 'token' ? 'Holder or description' : 'Name',
     style: 'subject',
     compare: byText(nameOf),
     cell: (object) => rowLink(pageUrl('access', kind, idOf(object)), nameOf(object)),

@@ -118,6 +118,8 @@ function properties(kind, object) {
       ['Secret ID', secret(object.SecretID ?? REDACTED)],
       ['Permissions', grantTags(object)],
       ['Auth method', object.AuthMethod],
+      ['Holder', object.Holder?.Name],
+      ['Subject', object.Holder?.Subject],
       ['Scope', object.Local ? 'local' : 'global'],
       ['Created', object.CreateTime && formatClockTime(object.CreateTime)],
       ['Expires', object.ExpirationTime ? formatClockTime(object.ExpirationTime) : 'never'],

@@ -30,6 +30,7 @@ const FILES: &[(&str, &[u8])] = embed![
     "api/mesh.js",
     "api/permissions.js",
     "api/queries.js",
+    "api/sso.js",
     "api/token.js",
     "api/types.js",
     "api/watch.js",
