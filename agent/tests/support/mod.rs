@@ -4,6 +4,7 @@ pub mod cluster;
 pub mod dig;
 pub mod endpoint;
 pub mod production;
+pub mod provider;
 pub mod relay;
 pub mod schedule;
 pub mod stand_in;

@@ -5,6 +5,7 @@ mod dashboard;
 mod debug;
 mod disruptions;
 mod doctor;
+mod notifications;
 mod operate;
 mod troubles;
 mod verdicts;

@@ -1,7 +1,8 @@
 //! What a tab sees without a token, with a narrow one and with a wrong one, and how it gets another.
 
-use super::{MANAGEMENT, Site, browser, inspect, submit_token};
-use crate::support::cluster::Cluster;
+use super::{MANAGEMENT, Site, browser, field_has, inspect, submit_token};
+use crate::support::cluster::{Cluster, lictor, write};
+use crate::support::provider::{CLIENT_ID, CLIENT_SECRET, Provider};
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -104,4 +105,52 @@ async fn a_refusal_for_another_reason_is_not_blamed_on_the_token() {
     inspect(&mut browser, "refusal", "The agent refused a request: Endpoint is blocked");
     browser.confirm("Delete", "Yes, delete it");
     browser.shows("1 of 1 key deleted");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
+async fn a_person_signs_in_and_keeps_a_draft_through_the_end_of_a_token() {
+    let cluster = Cluster::new();
+    let mut browser = browser(&cluster);
+    let site = Site::with_acls(&cluster, 1).await;
+    let provider = Provider::start(cluster.ip(20)).await;
+    let secret = cluster.dir.join("secret");
+    write(&secret, CLIENT_SECRET);
+    let acl = |line: String| {
+        let (code, _, err) =
+            lictor(Some(&site.servers[0]), &Vec::from_iter(format!("acl {line} -token={MANAGEMENT}").split(' ')));
+        assert_eq!(code, 0, "{err}");
+    };
+    let client =
+        format!("-issuer={} -client-id={CLIENT_ID} -client-secret-file={}", provider.server.url, secret.display());
+    acl(format!("sso -name=company {client} -admins=platform -url={}", site.servers[0].url("")));
+
+    provider.set_person("<b>ops", "sales");
+    site.open(&mut browser, "");
+    browser.click("Sign in with company");
+    inspect(&mut browser, "not-admitted", "no binding rule admits this person");
+    provider.set_person("<b>ops", "platform");
+    browser.click("Sign in with company");
+    browser.until("who.innerText === '<b>ops@example.com'");
+    browser.click("Access");
+    inspect(&mut browser, "signed-in", "You are signed in as <b>ops@example.com");
+
+    for link in ["Policies", "New policy"] {
+        browser.click(link);
+    }
+    browser.fill("[name=Name]", "draft");
+    acl("token delete -holder=<b>ops@example.com".to_owned());
+    browser.shows("This token is no longer valid");
+    browser.click("Sign in with company");
+    browser.until("!main.innerText.includes('no longer valid')");
+    field_has(&mut browser, "[name=Name]", "draft");
+    browser.click("Save");
+    browser.until("!document.querySelector('form.editor')");
+    assert_eq!(site.get("acl/policy/name/draft").await["Name"], "draft");
+
+    browser.click("Access");
+    browser.shows("You are signed in");
+    browser.click("Sign out");
+    browser.shows("This tab has no token");
+    assert_eq!(site.get("acl/tokens?authmethod=company").await, json!([]));
 }

@@ -213,6 +213,7 @@ async fn lost_lines_raise_a_condition() {
     let cluster = Cluster::new();
     let agent = cluster.agent(1, "s1", &["-server", "-bootstrap", "-hcl=audit { enabled = true }"]);
     cluster.leader(std::slice::from_ref(&agent)).await;
+    std::fs::remove_dir_all(agent.dir.join("audit")).unwrap();
     write(&agent.dir.join("audit"), "no directory");
     until("the condition", async || {
         cluster.put(&agent, "/v1/kv/key", "").await.ok()?;

@@ -2,9 +2,8 @@
 
 use crate::support::cluster::{Agent, lictor, until, write};
 use crate::support::production::Secure;
+use crate::support::provider::key_set;
 use crate::support::stand_in::{Request, StandIn};
-use base64::Engine as _;
-use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use lictor_api::acl::jwt::Signer;
 use serde_json::{Value, json};
 
@@ -67,14 +66,6 @@ impl Setup {
         let keys = key_set(signer);
         self.issuer.serve(move |_| (200, keys.clone()));
     }
-}
-
-fn key_set(signer: &Signer) -> String {
-    let base64: String = signer.public_pem().lines().filter(|line| !line.starts_with('-')).collect();
-    let der = STANDARD.decode(base64).unwrap();
-    let (x, y) = der[der.len() - 64..].split_at(32);
-    let key = json!({"kty": "EC", "crv": "P-256", "x": URL_SAFE_NO_PAD.encode(x), "y": URL_SAFE_NO_PAD.encode(y)});
-    json!({"keys": [key]}).to_string()
 }
 
 fn token(signer: &Signer, subject: &str) -> String {

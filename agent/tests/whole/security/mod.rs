@@ -12,6 +12,7 @@ mod exposure;
 mod login;
 mod narrow_tokens;
 mod outsiders;
+mod people;
 pub mod port;
 mod secrets;
 mod tls;

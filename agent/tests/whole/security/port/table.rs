@@ -27,7 +27,7 @@ use uuid::Uuid;
 ///
 /// The callers: no certificate; a service's; an agent's; that with a narrow token; an operator's client certificate; a
 /// server's; and, to show that the request is valid, an agent's with the management token.
-const TABLE: [(&str, &str); 38] = [
+const TABLE: [(&str, &str); 40] = [
     ("/hello", "--YYYYY"),
     ("/call", "--ooooY"),
     ("/calls", "--ooooY"),
@@ -58,6 +58,9 @@ const TABLE: [(&str, &str); 38] = [
     ("/suspects", "-----Y-"),
     ("/promptness", "-----Y-"),
     ("/admission", "-----Y-"),
+    // These need a server's certificate and an operator's token.
+    ("/audit", "-------"),
+    ("/notify/test", "-------"),
     // No caller has a gossip key.
     ("/keys", "-------"),
     ("/certificate", "------Y"),
@@ -86,7 +89,8 @@ fn request(path: &str, token: &str) -> Bytes {
         "/call" => forwarded(&token, "GET", "/v1/catalog/node/db1", ""),
         "/calls" => frame(&request("/call", &token)),
         "/submit/2" => encode(&(submission(registration("web1", SECRET)), token)),
-        "/identify/2" | "/save/before-restore" | "/restore/target" => encode(&token),
+        "/identify/2" | "/save/before-restore" | "/restore/target" | "/notify/test" => encode(&token),
+        "/audit" => encode(&(token, lictor_api::http::audit::Search::default())),
         "/restore" => frame(&encode(&RestoreRequest { token: token.into(), options: RestoreOptions::default() })),
         "/part/3" | "/part/current" => encode(&RowsRequest { scope, known: None, token, current: false }),
         "/view/2" => encode(&(1_u64, scope, token, Duration::ZERO)),
