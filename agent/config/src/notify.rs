@@ -88,9 +88,11 @@ enum BlockError {
     UiUrl,
     #[error("format must be \"slack\" or \"json\"")]
     Format,
+    #[error("after needs a unit, as in \"120s\"")]
+    After,
     #[error("services must list names or patterns, such as \"shop-*\"; leave it out to select all")]
     Services,
-    #[error("headers has a name or a value that HTTP does not allow")]
+    #[error("headers must be a map such as {{ Authorization = \"…\" }}, with names and values that HTTP allows")]
     Header,
     #[error("{key} cannot be read: {cause}")]
     File { key: &'static str, cause: io::Error },
@@ -153,13 +155,21 @@ fn block(name: &str, fields: &Map<String, Value>, reads_files: bool) -> Result<N
             _ => return Err(BlockError::Format),
         },
         services: fields.get("services").map(|_list| services(&fields)).transpose()?,
-        after: fields.duration("after")?.unwrap_or(AFTER_DEFAULT),
+        after: after(&fields)?,
         interval: Duration::from_mins(1),
         heartbeat_url: self::url(&fields, "heartbeat_url")?.map(Secret::from),
         headers: headers(&fields)?,
         ca,
         ui_url: ui_url(&fields)?,
     })
+}
+
+fn after(fields: &Object<'_>) -> Result<Duration, BlockError> {
+    // Elsewhere, a number counts nanoseconds.
+    if fields.get("after").is_some_and(Value::is_number) {
+        return Err(BlockError::After);
+    }
+    Ok(fields.duration("after")?.unwrap_or(AFTER_DEFAULT))
 }
 
 fn url(fields: &Object<'_>, key: &'static str) -> Result<Option<String>, BlockError> {
@@ -262,6 +272,7 @@ mod tests {
             (format!(r#"notify "a" {{ {URL} headers {{ Key = s3cr3t }} }}"#), "KEY = VALUE"),
             (format!(r#"notify "a" {{ {URL} format = "teams" }}"#), "slack"),
             (format!(r#"notify "a" {{ {URL} after = "soon" }}"#), "after"),
+            (format!(r#"notify "a" {{ {URL} after = 120 }}"#), "unit"),
             (format!(r#"notify "a" {{ {URL} services = [] }}"#), "services"),
             (format!(r#"notify "a" {{ {URL} service = ["web"] }}"#), "unknown key"),
             (format!(r#"notify "a" {{ {URL} headers {{ Key = "s3cr3t\n" }} }}"#), "headers"),

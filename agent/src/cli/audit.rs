@@ -7,8 +7,9 @@ use super::table;
 use super::verb::{CommandError, Environment, Output};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgMatches, Command};
-use lictor_api::http::audit::{Action, Entry, Report, Subject};
+use lictor_api::http::audit::{Action, Author, Entry, Report, Subject};
 use lictor_config::flags::switch;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The exit code of a search that may have missed lines.
 const INCOMPLETE: u8 = 3;
@@ -40,7 +41,8 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         .map_err(CommandError::context("Error searching the audit logs"))?;
 
     let text = flag_value(matches, "subject").unwrap_or_default().to_ascii_lowercase();
-    let rows = Vec::from_iter(report.entries.iter().map(|entry| row(entry, &text)));
+    let shared = shared_names(&report.entries);
+    let rows = Vec::from_iter(report.entries.iter().map(|entry| row(entry, &text, &shared)));
     let output = match format {
         Format::Json => format::json(&report),
         Format::Pretty if rows.is_empty() => Output::default(),
@@ -51,9 +53,21 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     Ok(Output { stderr: notes(&report), code: if report.gaps.is_empty() { 0 } else { INCOMPLETE }, ..output })
 }
 
+/// The names that several holders have.
+fn shared_names(entries: &[Entry]) -> BTreeSet<&str> {
+    let holders = entries.iter().filter_map(|entry| entry.holder.as_ref());
+    let mut subjects = BTreeMap::new();
+    let others = holders.filter(|holder| **subjects.entry(&holder.name).or_insert(&holder.subject) != holder.subject);
+    others.map(|holder| &*holder.name).collect()
+}
+
 /// The row of a request. Of several subjects, it shows the first that has `text`.
-fn row(entry: &Entry, text: &str) -> Vec<String> {
+fn row(entry: &Entry, text: &str, shared_names: &BTreeSet<&str>) -> Vec<String> {
     let who = match &entry.holder {
+        // A chosen name must pass neither for another holder nor for a description.
+        Some(Author { name, subject, .. }) if shared_names.contains(&**name) || name.contains('"') => {
+            format!("{name} ({subject})")
+        }
         Some(holder) => holder.name.clone(),
         None if entry.description.is_empty() => entry.client.clone(),
         None => format!("\"{}\"", entry.description),

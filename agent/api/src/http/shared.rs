@@ -109,6 +109,11 @@ pub(super) fn place_session(store: &Store, call: &Call, given_node: &str, sessio
     }
 }
 
+/// The request of the client, if `call` is a write that [`rewrite`] has changed.
+pub fn original_write(call: &Call) -> Option<Call> {
+    call.path.starts_with(WRITES).then(|| original(call))
+}
+
 /// Restores the `/v1/agent/` path of a request that [`rewrite`] has changed.
 pub(super) fn original(call: &Call) -> Call {
     let rest = call.path.strip_prefix(READS).or_else(|| call.path.strip_prefix(WRITES));

@@ -116,9 +116,9 @@ impl<'a> Message<'a> {
         let troubled: usize = self.changes.iter().filter_map(|(_, finding)| Some(finding.as_ref()?.count)).sum();
         match (troubled, self.changes.iter().filter(|(_, finding)| finding.is_none()).count()) {
             (0, 0) => format!("this is a test from the server {}.", quoted(self.server)),
-            (troubled, 0) => format!("{troubled} in trouble."),
+            (troubled, 0) => format!("{troubled} newly in trouble."),
             (0, ended) => format!("{ended} resolved."),
-            (troubled, ended) => format!("{troubled} in trouble, {ended} resolved."),
+            (troubled, ended) => format!("{troubled} newly in trouble, {ended} resolved."),
         }
     }
 
@@ -193,7 +193,12 @@ fn quoted(name: &str) -> String {
 
 /// A name without the characters of mentions, links and markup. Mattermost cannot be told to ignore mentions.
 fn plain(name: &str) -> String {
-    name.chars().take(NAME_MAX).map(|c| if c.is_alphanumeric() || " -_.:".contains(c) { c } else { '_' }).collect()
+    // The default names of checks have apostrophes.
+    name.chars()
+        .filter(|c| *c != '\'')
+        .take(NAME_MAX)
+        .map(|c| if c.is_alphanumeric() || " -_.:".contains(c) { c } else { '_' })
+        .collect()
 }
 
 #[cfg(test)]

@@ -10,9 +10,9 @@ use lictor_api::acl::{Caller, Principal};
 use lictor_api::call::{Call, Method, Reply};
 use lictor_api::http::acl::{MISSING_RULE, is_unknown_token};
 use lictor_api::http::audit::LOGGED;
-use lictor_api::http::outcome;
 use lictor_api::http::route::{Permission, ServedBy};
 use lictor_api::http::routes::{self, Found};
+use lictor_api::http::{outcome, shared};
 use lictor_dispatch::authorize;
 use lictor_dispatch::host::{AuditLine, Clock as _, Host as _, StateMachine as _};
 use std::mem;
@@ -185,7 +185,8 @@ pub(super) struct ForwardedRecord<'a> {
 
 impl<'a> ForwardedRecord<'a> {
     pub(super) fn begin(host: &'a Dispatcher, call: &Call) -> Option<Box<Self>> {
-        let mut line = host.audit.as_ref().filter(|audit| audit.is_searchable())?.begin(call)?;
+        let audit = host.audit.as_ref().filter(|audit| audit.is_searchable())?;
+        let mut line = audit.begin(shared::original_write(call).as_ref().unwrap_or(call))?;
         let caller = known_caller(host, call.secret());
         caller.iter().for_each(|caller| line.identify(caller, &host.view().store));
         Some(Box::new(Self { host, line: Some(line), unresolved: caller.is_none().then(|| call.secret().to_owned()) }))

@@ -37,8 +37,7 @@ async fn a_message_has_no_markup_and_no_secret_and_a_failing_receiver_delays_no_
     let instance = json!({"Node": "n", "Address": "10.0.0.1", "Service": {"Service": "web"}, "Check": check});
     secure.admin_request("PUT", "/v1/catalog/register", instance).await;
     let message = until("the message", async || bodies(&chat, HOOK).pop()).await;
-    let text =
-        "lictor in `dc1`: 1 in trouble.\nService `web` is down. Checks: `__channel_ _all _x__https:__e.test_ __2J`.";
+    let text = "lictor in `dc1`: 1 newly in trouble.\nService `web` is down. Checks: `__channel_ _all _x__https:__e.test_ __2J`.";
     assert_eq!(serde_json::from_str::<Value>(&message).unwrap(), json!({"text": text}));
     assert!(chat.requests().iter().all(|request| request.header("x-key") == "s3cr3t"));
 

@@ -210,6 +210,8 @@ async fn a_login_at_the_terminal_serves_only_its_shell_and_one_command_ends_it()
 
     assert_eq!(company.admin(&["acl", "token", "delete", "-holder=id-ops"]).0, 0);
     assert_eq!(listed(), 1);
+    let rows = company.admin(&["audit", "-kind=acl-token"]).1;
+    assert!(rows.contains("acl-token/ops@example.com") && rows.contains("ops@example.com (id-other)"), "{rows}");
     let error = String::from_utf8(put(file).stderr).unwrap();
     assert!(error.contains("run `lictor login` again"), "{error}");
 }
@@ -254,7 +256,9 @@ async fn the_audit_log_names_a_person_once_and_says_what_it_cannot_see() {
     // The lines of a server that is removed are gone, so the logs are complete only from then on.
     let since = || serde_json::from_str::<Value>(&company.admin(&["audit", "-format=json"]).1).unwrap()["Since"].take();
     let before = since();
-    until("the removal", async || (company.admin(&["force-leave", "-prune", "server3"]).0 == 0).then_some(())).await;
+    let address = format!("-address={}:8300", company.secure.servers[2].ip);
+    until("the removal", async || (company.admin(&["operator", "raft", "remove-peer", &address]).0 == 0).then_some(()))
+        .await;
     until("a shorter reach", async || {
         (since().as_str() > before.as_str() && company.admin(&["audit"]).0 == 0).then_some(())
     })

@@ -86,6 +86,10 @@ async fn instances_are_the_same_at_every_server_and_outlive_the_leader() {
         assert_eq!(registry.get("agent/service/web-1").await["Port"], 1);
     }
     assert_eq!(index().await, before);
+    // The audit logs have each registration once, whichever server was called, and no heartbeat.
+    let logged = registry.get("operator/audit?subject=web-1").await["Entries"].take();
+    let paths = Vec::from_iter(logged.as_array().unwrap().iter().map(|entry| &entry["path"]));
+    assert_eq!(paths, ["/v1/agent/service/register"; 3]);
     assert_eq!(registry.get("agent/health/service/name/web").await.as_array().unwrap().len(), 3);
     assert_eq!(registry.get("agent/check/history/service:web-1").await[1]["Status"], "passing");
     assert_eq!(registry.secure.admin_request("GET", "/v1/agent/services", Value::Null).await, "{}");

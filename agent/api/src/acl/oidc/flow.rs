@@ -111,9 +111,11 @@ pub enum ClaimError {
 
 impl SignInError {
     /// The status of the HTTP response.
-    pub const fn status(&self) -> u16 {
+    pub fn status(&self) -> u16 {
         match self {
             Self::RedirectUri(_) | Self::Meta | Self::Code => 400,
+            // The client's secret is wrong or has expired, which no person can mend.
+            Self::Exchange(_, ExchangeError::Refused(reason)) if reason.starts_with("invalid_client") => 500,
             Self::Exchange(_, ExchangeError::Request(..) | ExchangeError::NoIdToken)
             | Self::IdToken(_, LoginError::Keys(..) | LoginError::Busy)
             | Self::Discovery(..)

@@ -195,6 +195,7 @@ pub fn deleted_name(command: &Command, store: &Store) -> Option<String> {
     match command {
         Command::Acl(AclCommand::Delete(AclKey::Policy(id))) => Some(store.acl().policy(*id)?.name.clone()),
         Command::Acl(AclCommand::Delete(AclKey::Role(id))) => Some(store.acl().role(*id)?.name.clone()),
+        Command::Acl(AclCommand::Delete(AclKey::Token(id))) => Some(store.acl().holder(*id)?.name.clone()),
         Command::Prepared(PreparedCommand::Delete(id)) => Some(store.prepared(*id)?.name.clone()),
         Command::Mesh(MeshCommand::Intention(IntentionChange::DeleteById(id))) => {
             let deleted = store.config_entries().intention_by_id(id)?;
