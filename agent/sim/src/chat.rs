@@ -4,6 +4,7 @@ use super::bug::{self, Bug};
 use super::invariant;
 use super::simulation::Simulation;
 use super::world::{SECOND, World};
+use lictor_api::call::Method;
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
 use lictor_catalog::Store;
@@ -18,8 +19,8 @@ use std::time::Duration;
 /// The block's `after` and its interval in a simulation run, in ns. Both are short, so that many faults outlast them.
 pub(super) const AFTER: u64 = 4 * SECOND;
 const INTERVAL: u64 = 3 * SECOND;
-/// The time within which a stable leader has sent all that is due.
-const QUIET_TIME: u64 = AFTER + INTERVAL + 2 * SECOND;
+/// The time within which a stable leader has sent all that is due, although one message is refused.
+const QUIET_TIME: u64 = AFTER + 2 * INTERVAL + SECOND;
 
 /// One subject of a message that has arrived.
 #[derive(Clone, Debug)]
@@ -46,6 +47,7 @@ pub(super) struct Chat {
     /// The last phase of the run, if one leader has lasted through it.
     pub(super) quiet: Option<Range<u64>>,
     has_failed: bool,
+    refuses_next: bool,
     bug: Option<Bug>,
     rng: Rng,
 }
@@ -58,7 +60,7 @@ impl Chat {
             return Ok(());
         };
         self.attempts.push(time);
-        let has_failed = self.rng.below(100) < self.failures;
+        let has_failed = std::mem::take(&mut self.refuses_next) || self.rng.below(100) < self.failures;
         let is_repeated = std::mem::replace(&mut self.has_failed, has_failed);
         let arrives = !has_failed || self.rng.below(100) < self.ambiguous;
         if arrives {
@@ -106,6 +108,7 @@ impl World {
             ambiguous: 0,
             quiet: None,
             has_failed: false,
+            refuses_next: false,
             bug: self.setup.bug,
             rng: Rng::new(self.setup.seed ^ 0xc4a7),
         })));
@@ -115,7 +118,8 @@ impl World {
     pub(super) fn add_unreliable_chat(&mut self) {
         self.add_chat(AFTER, INTERVAL);
         if let Some(mut chat) = self.chat() {
-            (chat.failures, chat.ambiguous) = (40, 30);
+            chat.failures = 40;
+            chat.ambiguous = 30;
         }
     }
 
@@ -125,15 +129,24 @@ impl World {
 }
 
 impl Simulation {
-    /// Runs the recovered cluster until its leader has had the time to send all that is due.
+    /// Lets a service of the recovered cluster fail, and runs until the leader has had the time to send all that is due.
     pub(super) fn run_quiet_phase(&mut self) {
         if !invariant::has_recovered(self) {
             return;
         }
-        let (start, leadership) = (self.world.now, self.world.leadership());
+        let Some(leadership @ (leader, _)) = self.world.leadership() else { return };
+        let service = r#"{"Name": "last", "Check": {"TTL": "1h", "Status": "passing"}}"#;
+        self.world.answer(leader, Method::Put, "/v1/agent/service/register", service, 5 * SECOND);
+        self.world.answer(leader, Method::Put, "/v1/agent/check/fail/service:last", "", 5 * SECOND);
+        self.world.run(SECOND);
+        if let Some(mut chat) = self.world.chat() {
+            chat.refuses_next = true;
+        }
+
+        let start = self.world.now;
         self.world.run(QUIET_TIME);
         if let Some(mut chat) = self.world.chat()
-            && self.world.leadership() == leadership
+            && self.world.leadership() == Some(leadership)
         {
             chat.quiet = Some(start..self.world.now);
         }

@@ -325,6 +325,7 @@ impl Simulation {
         self.world.discovery.deployers.clear();
         if let Some(mut chat) = self.world.chat() {
             chat.failures = 0;
+            chat.ambiguous = 0;
         }
         if let Some(applications) = &mut self.world.discovery.applications {
             applications.are_replaced = false;

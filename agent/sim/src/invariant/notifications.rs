@@ -48,9 +48,13 @@ pub(super) fn check(sim: &Simulation) -> Result<(), String> {
 
 /// The states of the catalog that were current at some time of a period.
 fn states(sim: &Simulation, period: Range<u64>) -> impl Iterator<Item = &Store> {
-    let all = sim.world.discovery.states.values();
-    let first = all.clone().take_while(|(published, _)| *published <= period.start).count().saturating_sub(1);
-    all.skip(first).take_while(move |(published, _)| *published <= period.end).map(|(_, store)| store)
+    // A server that catches up publishes old states late, so a state began no later than its successor.
+    let mut successor = u64::MAX;
+    sim.world.discovery.states.values().rev().filter_map(move |(published, store)| {
+        let end = successor;
+        successor = successor.min(*published);
+        (successor <= period.end && end > period.start).then_some(store)
+    })
 }
 
 fn troubles(store: &Store) -> Vec<WireTrouble> {

@@ -52,7 +52,7 @@ fn case(bug: Bug) -> (Situation, u64, &'static str) {
         Bug::ConditionsNotAnnounced => (provoke::held_fault, 1, "honesty"),
         Bug::RewindingRestore => (provoke::restore_after_a_revocation, 1, "restored_credentials"),
         Bug::RestoreOutrunsSave => (provoke::write_during_a_restore, 1, "restored_writes"),
-        Bug::FailureTakenForDelivery => (provoke::ordinary_run, 8, "notifications"),
+        Bug::FailureTakenForDelivery => (provoke::held_fault, 1, "notifications"),
     }
 }
 

@@ -536,9 +536,3 @@ pub(crate) fn held_fault(seed: u64, bug: Option<Bug>) -> ScenarioResult {
     let plan = Plan { servers: 3, clients: 4, rage: 0, bug, ..Plan::of(replay::algorithm(), seed) };
     ScenarioResult { sim: plan.run(), violated: None }
 }
-
-/// A simulation run with random faults, in a small cluster.
-pub(crate) fn ordinary_run(seed: u64, bug: Option<Bug>) -> ScenarioResult {
-    let plan = Plan { servers: 3, clients: 2, bug, ..Plan::of(replay::algorithm(), seed) };
-    ScenarioResult { sim: plan.run(), violated: None }
-}
