@@ -31,12 +31,12 @@ export async function loadSignInMethods() {
 
 /**
  * Sends a request without this tab's token, which may have ended.
- * @param {string} step
+ * @param {string} url
  * @param {object} body
  */
-async function post(step, body) {
+async function post(url, body) {
   const options = { method: 'POST', body: JSON.stringify(body), signal: AbortSignal.timeout(TIMEOUT_MS) };
-  const response = await fetch(`/v1/acl/oidc/${step}`, options);
+  const response = await fetch(url, options);
   if (!response.ok) {
     throw new Error(await response.text());
   }
@@ -57,7 +57,7 @@ export async function signInWith(method) {
 
   const client = { AuthMethod: method, ClientNonce: crypto.getRandomValues(new Uint32Array(4)).join('-') };
   const RedirectURI = location.origin + BASE_PATH + CALLBACK_PATH;
-  const { AuthURL: url } = await post('auth-url', { ...client, RedirectURI }).catch((error) => {
+  const { AuthURL: url } = await post('/v1/acl/oidc/auth-url', { ...client, RedirectURI }).catch((error) => {
     popup.close();
     throw error;
   });
@@ -68,7 +68,7 @@ export async function signInWith(method) {
   if (error) {
     throw new Error(`The provider refuses: ${error} ${description}`);
   }
-  return post('callback', { ...client, State: state, Code: code, Iss: iss });
+  return post('/v1/acl/oidc/callback', { ...client, State: state, Code: code, Iss: iss });
 }
 
 /**

@@ -1,4 +1,4 @@
-//! An OpenID provider that signs in whoever a test names, at once. It accepts a code any number of times.
+//! An OpenID provider that signs in the person that a test names, at once. It accepts a code any number of times.
 
 use super::stand_in::{Request, StandIn};
 use base64::Engine as _;
@@ -44,7 +44,8 @@ impl Provider {
 
     pub fn set_claims(&self, claims: Value, user_info: Value) {
         let mut state = self.state.lock().unwrap();
-        (state.claims, state.user_info) = (claims, user_info);
+        state.claims = claims;
+        state.user_info = user_info;
     }
 }
 

@@ -6,6 +6,7 @@ mod coordinates;
 mod drain;
 mod edits;
 mod enrolment;
+mod holders;
 mod merge;
 mod mesh;
 mod model;

@@ -112,7 +112,9 @@ impl Line {
             Principal::Token(accessor) => accessor.to_string(),
             Principal::Recovery(node) => format!("agent-recovery:{node}"),
         };
-        if let (Principal::Token(accessor), false) = (&client.who, self.is_login) {
+        if let Principal::Token(accessor) = &client.who
+            && !self.is_login
+        {
             self.name_holder(*accessor, store);
         }
     }
@@ -214,7 +216,10 @@ impl Audit {
 
     /// Notes the cluster's servers. One that has left has taken its lines along, so searches no longer claim earlier times.
     pub(crate) fn note_servers(&self, view: &View) {
-        let (Sink::Changes(log), true) = (&self.sink, view.caught_up) else { return };
+        let Sink::Changes(log) = &self.sink else { return };
+        if !view.caught_up {
+            return;
+        }
         let current = Vec::from_iter(view.servers.iter().map(|server| server.id));
         let mut known = lock(&self.servers);
         if known.iter().all(|id| current.contains(id)) || task::blocking(|| log.restart_coverage()).is_ok() {

@@ -67,8 +67,8 @@ pub(super) fn sign_in(
         )));
     }
 
-    let (state, code, iss) = (parameter("state"), parameter("code"), Some(parameter("iss")));
-    let callback = CallbackRequest { auth_method, state, code, client_nonce, iss };
+    let [state, code, iss] = ["state", "code", "iss"].map(parameter);
+    let callback = CallbackRequest { auth_method, state, code, client_nonce, iss: Some(iss) };
     acl::send(client, Method::POST, CALLBACK, &callback).map_err(CommandError::context("Error logging in"))
 }
 
@@ -113,7 +113,8 @@ async fn serve(listeners: Vec<TcpListener>, state: Arc<str>, redirects: mpsc::Se
     while let Ok(permit) = Arc::clone(&connections).acquire_owned().await {
         let (accepted, ..) = select_all(listeners.iter().map(|listener| Box::pin(listener.accept()))).await;
         let Ok((stream, _)) = accepted else { return };
-        let (state, redirects) = (Arc::clone(&state), redirects.clone());
+        let state = Arc::clone(&state);
+        let redirects = redirects.clone();
         tokio::spawn(async move {
             if let Some(redirect) = respond(stream, &state).await {
                 let _ = redirects.try_send(redirect);

@@ -82,7 +82,7 @@ impl Channel {
 
     /// Drops the ledger of an earlier leadership, and begins that of a new one with all rows that are committed.
     async fn follow_leadership<H: Host>(&mut self, host: &H, block: &NotifyConfig) {
-        let (is_leader, epoch) = (host.view().leading, host.view().epoch);
+        let View { leading: is_leader, epoch, .. } = *host.view();
         self.cluster.take_if(|(own, _)| !is_leader || *own != epoch);
         if is_leader
             && self.cluster.is_none()

@@ -26,7 +26,8 @@ impl ChangeLog {
         let Ok(Ok(permit)) = tokio::time::timeout(WAIT_MAX, SEARCHES.acquire()).await else {
             return Err(SearchError::Busy);
         };
-        let (shared, directory) = (Arc::clone(&self.shared), self.directory.clone());
+        let shared = Arc::clone(&self.shared);
+        let directory = self.directory.clone();
         let work = tokio::task::spawn_blocking(move || {
             let _permit = permit;
             if !flush(&shared, WAIT_MAX) {
@@ -96,7 +97,8 @@ fn newest_matches<'a>(
 ) -> io::Result<Vec<(SystemTime, String)>> {
     let required = search.required_texts();
     let finders = Vec::from_iter(required.iter().map(Finder::new));
-    let (mut found, mut size) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut size = 0;
     for file in files {
         if file.metadata()?.modified()? < start {
             break;
