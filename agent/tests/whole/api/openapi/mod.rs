@@ -217,6 +217,18 @@ fn valid_request(generator: &mut Generator<'_>, operation: Operation<'_>) -> Req
     Request { method: operation.method.to_owned(), path: operation.path.to_owned(), id, query, body, length: None }
 }
 
+/// Reads where a check connects, and returns that operation's ID. Random requests seldom register such a check.
+async fn serve_check_endpoint(world: &World) -> &'static str {
+    const ID: &str = "getAgentCheckEndpointByCheck";
+    let check = format!(r#"{{"Name": "port", "TCP": "{}:8500", "Interval": "1h"}}"#, world.agent.ip);
+    assert_eq!(world.cluster.put(&world.agent, "/v1/agent/check/register", check).await.unwrap().0, 200);
+
+    let operation = world.document.operations().find(|operation| operation.id() == ID).unwrap();
+    let answer = world.send(ID, &Request { id: b"port".to_vec(), ..world.plain(operation) }).await;
+    assert_eq!((answer.status, shown(&world.document, operation, &answer).err()), (200, None));
+    ID
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_the_document_offers_is_served_as_it_says() {
     let world = World::new().await;
@@ -228,6 +240,7 @@ async fn what_the_document_offers_is_served_as_it_says() {
     let served_by_all = operations.iter().filter(|operation| !operation.declares(401)).map(Operation::id);
     let mut missing: BTreeSet<_> = served_by_all.filter(|id| !NEVER_SUCCEED.contains(id)).collect();
     assert!(missing.len() > 60, "{missing:?}");
+    missing.remove(serve_check_endpoint(&world).await);
     let mut rng = Rng::new(world.seed);
     let mut failures = Failures::default();
     for round in 0..MOST_ROUNDS {
