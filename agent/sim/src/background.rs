@@ -28,6 +28,10 @@ impl World {
     pub(super) fn start_tasks(&mut self, node: usize) {
         let Some(facts) = self.process(node).map(|process| Arc::clone(&process.facts)) else { return };
         for task in Task::all(&facts.config) {
+            // No simulated reload adds a `notify` block, so without one that task would only sleep.
+            if matches!(task, Task::Notify) && facts.config.notify.is_empty() {
+                continue;
+            }
             let machine = &self.nodes[node];
             let files = Files {
                 peers: machine.peers.clone(),
