@@ -46,12 +46,12 @@ pub(super) const ROUTES: &[Route] = &[
         .reads(json::<LoginRequest>())
         .or(&[ACL_DISABLED, words(403, "There is no such auth method, or its rules grant nothing."), INVALID_REQUEST])
         .with(&[CopiedWrite, Login]),
-    catalog_write(Method::Post, acl::oidc::AUTH_URL, Open, Body::Json, acl::oidc::auth_url)
+    catalog_write(Method::Post, "/v1/acl/oidc/auth-url", Open, Body::Json, acl::oidc::auth_url)
         .says("Begins a sign-in, and returns the address for the browser", &[], one::<acl::oidc::AuthUrl>())
         .reads(json::<AuthUrlRequest>())
         .or(&[ACL_DISABLED, words(403, "There is no such auth method."), PROVIDER_FAILED])
         .with(&[OnlyReads, InConsul, SignIn]),
-    catalog_write(Method::Post, acl::oidc::CALLBACK, Open, Body::Json, acl::oidc::callback)
+    catalog_write(Method::Post, "/v1/acl/oidc/callback", Open, Body::Json, acl::oidc::callback)
         .says("Exchanges the provider's code for a token", &[], one::<WireToken<'_>>())
         .audits_write(LOGIN_TOKEN)
         .reads(json::<CallbackRequest>())
