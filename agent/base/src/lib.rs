@@ -8,6 +8,7 @@ pub mod backoff;
 pub mod boolean;
 pub mod cause;
 pub mod cursor;
+pub mod date;
 pub mod escape;
 pub mod input;
 pub mod json;

@@ -1,11 +1,11 @@
 //! Policies, roles, tokens, auth methods and binding rules.
 
-use super::date::rfc3339;
 use super::{Each, Encoded, go};
 use crate::acl::digest;
 use crate::call::{Encoding, Form, Shown};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use lictor_base::date::rfc3339;
 use lictor_base::time::format_duration;
 use lictor_catalog::acl::PolicyTemplate;
 use lictor_catalog::model::{

@@ -1,8 +1,8 @@
 //! A check, as the endpoints for the catalog, health and agents return it.
 
-use super::date::rfc3339;
 use super::go::Span;
 use super::is_false;
+use lictor_base::date::rfc3339;
 use lictor_catalog::model::{Check, CheckDefinition, Transition};
 use lictor_local::checks::Placement;
 use schemars::JsonSchema;

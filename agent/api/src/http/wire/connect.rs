@@ -1,11 +1,11 @@
 //! Certificates, and the authority that signs them.
 
-use super::date::rfc3339;
 use super::{Encoded, go};
 use crate::ca::authority::{Certificate, FIRST_SERIAL, trust_domain};
 use crate::ca::pem;
 use crate::call::{Encoding, Form};
 use bytes::Bytes;
+use lictor_base::date::rfc3339;
 use lictor_base::time::format_duration;
 use lictor_catalog::Authority;
 use lictor_catalog::model::{Rotation, Signing};

@@ -1,6 +1,6 @@
 //! Metrics in Consul's JSON format and in Prometheus' text format.
 
-use super::date::go_date;
+use lictor_base::date::go_date;
 use lictor_base::escape::label;
 use lictor_base::metrics::{Histogram, INTERVAL, Report, Row, Sample, Telemetry};
 use schemars::JsonSchema;

@@ -1,9 +1,9 @@
 //! Instances with the reasons for their status, and entries of the journal.
 
-use super::date::rfc3339;
 use super::{Each, Encoded, go};
 use crate::call::subscription::PARTIAL;
 use crate::call::{Encoding, Form};
+use lictor_base::date::rfc3339;
 use lictor_catalog::mesh::Proxy;
 use lictor_catalog::model::{Check, Event, JournalEntry, ServerState, Service, Status, Transition, Turn};
 use lictor_catalog::query::{Standing, Standings};

@@ -1,8 +1,8 @@
 //! The entries of `/v1/health/troubles`.
 
 use super::ServiceHealth;
-use super::date::rfc3339;
 use super::state::{address, truncate};
+use lictor_base::date::rfc3339;
 use lictor_base::list::examples;
 use lictor_catalog::model::{Check, Condition, Node, ServerState, Service, Status, folded};
 use lictor_catalog::query::{Cause, ServiceConsumer, Trouble};

@@ -4,7 +4,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 /// Formats a time as Go's `Time.String` does: `2025-01-01 00:00:10 +0000 UTC`.
-pub(super) fn go_date(unix_ms: u64) -> String {
+pub fn go_date(unix_ms: u64) -> String {
     let [year, month, day, hour, minute, second] = fields(unix_ms);
     format!("{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02} +0000 UTC")
 }
