@@ -96,6 +96,8 @@ const DATA_RESTORE_LEVEL: u32 = 17;
 pub(crate) const SHARED_DEFINITIONS_LEVEL: u32 = 17;
 /// The feature level of [`RestoreCommand::StageEdits`] and the variants after it.
 pub const EDITS_LEVEL: u32 = 18;
+/// The feature level from which a write of one intention leaves the IDs and the metadata of the others.
+pub(crate) const SINGLE_INTENTION_LEVEL: u32 = 18;
 /// The feature level from which a change of the clock keeps the date of the cluster's founding.
 pub(crate) const FOUNDING_LEVEL: u32 = 18;
 /// The feature level of [`AclRow::HeldToken`], and of auth methods of the type [`AuthMethod::OIDC`].

@@ -5,6 +5,7 @@ use super::{
     ConfigEntries, ConfigEntry, ConfigRow, DEFAULT, Invalid, JwtRequirement, Kind, Meta, Permission, ServiceIntentions,
     Source, WILDCARD,
 };
+use crate::command::SINGLE_INTENTION_LEVEL;
 use crate::cost::{Budget, Overrun, weight};
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -47,7 +48,7 @@ pub enum Side {
 /// A write of one intention.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum IntentionChange {
-    /// Adds the source, or replaces the one with its name. The other sources of the destination lose their IDs.
+    /// Adds the source, or replaces the one with its name. It has no ID afterwards.
     Put(#[serde(with = "json_text")] Box<Intention>),
     /// Adds a source that has an ID.
     Create(#[serde(with = "json_text")] Box<Intention>),
@@ -245,7 +246,12 @@ impl IntentionChange {
     }
 
     /// Applies the change to a copy of its config entry. Returns its name, and the copy unless no source is left.
-    pub(crate) fn apply(&self, entries: &ConfigEntries) -> Result<(String, Option<Arc<ConfigEntry>>), Invalid> {
+    pub(crate) fn apply(
+        &self,
+        entries: &ConfigEntries,
+        feature_level: u32,
+    ) -> Result<(String, Option<Arc<ConfigEntry>>), Invalid> {
+        let erases_others = feature_level < SINGLE_INTENTION_LEVEL;
         let name = self.destination(entries).ok_or_else(|| match self {
             Self::Update(intention) => Invalid(format!("Cannot modify non-existent intention: '{}'", intention.id)),
             Self::DeleteById(id) => Invalid(format!("Cannot delete non-existent intention: '{id}'")),
@@ -263,11 +269,15 @@ impl IntentionChange {
                     intention.meta.is_empty() || intention.meta == entry.meta || old_meta == Some(&intention.meta),
                     "Meta must not be specified, or should be unchanged during an update."
                 );
+                let mut source = intention.source();
+                source.forget_id();
                 match old {
-                    Some(old) => *old = intention.source().into(),
-                    None => entry.sources.push(intention.source().into()),
+                    Some(old) => *old = source.into(),
+                    None => entry.sources.push(source.into()),
                 }
-                entry.forget_ids();
+                if erases_others {
+                    entry.forget_ids();
+                }
             }
             Self::Create(intention) => entry.sources.push(intention.source().into()),
             Self::Update(intention) => {
@@ -282,7 +292,7 @@ impl IntentionChange {
             Self::Delete { source: name, .. } => {
                 let count = entry.sources.len();
                 entry.sources.retain(|source| !is_named(source, name));
-                if entry.sources.len() < count {
+                if erases_others && entry.sources.len() < count {
                     entry.forget_ids();
                 }
             }

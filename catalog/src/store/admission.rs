@@ -63,7 +63,7 @@ impl Store {
             MeshCommand::Put { entry, .. } => entries.check_cost(entry.kind(), entry.name(), Some(Arc::clone(entry))),
             MeshCommand::Delete { kind, name, .. } => entries.check_cost(*kind, name, None),
             MeshCommand::Intention(write) => write
-                .apply(entries)
+                .apply(entries, self.feature_level)
                 .map_or(Ok(()), |(name, entry)| entries.check_cost(Kind::ServiceIntentions, &name, entry)),
             MeshCommand::ConfigureCa(update) | MeshCommand::DelegateCa { update, .. }
                 if update.successor.as_ref().is_some_and(|next| next.root.certificate.len() > ROOT_MAX) =>

@@ -184,7 +184,7 @@ impl Store {
     }
 
     fn write_intention(&mut self, write: &IntentionChange, change: &mut Change) -> Result<(), Invalid> {
-        let (name, entry) = write.apply(&self.mesh.entries)?;
+        let (name, entry) = write.apply(&self.mesh.entries, self.feature_level)?;
         self.replace_entry(Kind::ServiceIntentions, &name, entry, change)
     }
 

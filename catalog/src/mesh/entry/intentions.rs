@@ -80,12 +80,13 @@ impl ServiceIntentions {
         self.sources.iter().any(|source| !source.permissions.is_empty())
     }
 
-    /// Clears the legacy IDs, times and metadata of all sources. Writes that do not address an intention by ID do this.
+    /// Clears the legacy IDs, times and metadata of all sources. A write of the whole entry does this.
     pub fn forget_ids(&mut self) {
-        for source in self.sources.iter_mut().filter(|source| source.has_legacy_fields()).map(Arc::make_mut) {
-            (source.legacy_id, source.legacy_create_time, source.legacy_update_time) = Default::default();
-            source.legacy_meta.clear();
-        }
+        self.sources
+            .iter_mut()
+            .filter(|source| source.has_legacy_fields())
+            .map(Arc::make_mut)
+            .for_each(Source::forget_id);
     }
 
     /// The names of the JWT providers that it requires anywhere.
@@ -174,6 +175,11 @@ impl JwtRequirement {
 impl Source {
     fn providers(&self) -> impl Iterator<Item = &str> {
         self.permissions.iter().flat_map(|permission| &permission.jwt).flat_map(JwtRequirement::names)
+    }
+
+    pub(in crate::mesh) fn forget_id(&mut self) {
+        (self.legacy_id, self.legacy_create_time, self.legacy_update_time) = Default::default();
+        self.legacy_meta.clear();
     }
 
     fn has_legacy_fields(&self) -> bool {

@@ -1,6 +1,7 @@
 //! Writes of single intentions, which examine only what they change.
 
 use super::*;
+use lictor_catalog::command::EDITS_LEVEL;
 use lictor_catalog::mesh::{Intention, IntentionChange};
 
 const SOURCES: [&str; 6] = ["a", "b", "c", "*", "", "d*"];
@@ -84,4 +85,26 @@ fn the_work_of_an_entry_grows_with_the_chains_that_it_compiles() {
     };
     let work = Vec::from_iter((0..100).map(|number| mesh.store(&router(number))));
     assert!(work[99] > 8 * work[9], "{work:?}");
+}
+
+#[test]
+fn a_write_by_names_erases_the_ids_of_others_only_at_released_levels() {
+    let intention = |fields| serde_json::from_value::<Box<Intention>>(fields).unwrap();
+    let put = IntentionChange::Put(intention(json!({"SourceName": "web", "DestinationName": "db", "Action": "deny"})));
+    let delete = IntentionChange::Delete { source: "web".to_owned(), destination: "db".to_owned() };
+    for (level, kept) in [(EDITS_LEVEL - 1, 0), (EDITS_LEVEL, 1)] {
+        for change in [&put, &delete] {
+            let mut mesh = Mesh::new();
+            mesh.apply(Command::FeatureLevel(level));
+            for name in ["api", "web"] {
+                let fields = json!({"ID": name, "SourceName": name, "DestinationName": "db", "Action": "allow", "Meta": {"a": "b"}});
+                mesh.write(MeshCommand::Intention(IntentionChange::Create(intention(fields)))).unwrap();
+            }
+            mesh.write(MeshCommand::Intention(change.clone())).unwrap();
+
+            let mut intentions = mesh.0.config_entries().intentions();
+            intentions.retain(|intention| !intention.id.is_empty() || !intention.meta.is_empty());
+            assert_eq!(Vec::from_iter(intentions.iter().map(|intention| &*intention.id)), ["api"][..kept], "{level}");
+        }
+    }
 }
