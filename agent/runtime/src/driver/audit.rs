@@ -48,11 +48,11 @@ impl AuditRecord {
     pub(super) async fn begin(host: &Arc<Dispatcher>, audit: &Audit, call: &Call, mut line: Line) -> Box<Self> {
         let secret = host.resolver().secret_for(call.secret());
         let caller = if audit.is_synchronous() {
-            authorize::identify(&**host, &host.view(), &secret).await.ok()
+            let caller = authorize::identify(&**host, &host.view(), &secret).await.ok();
+            caller.inspect(|caller| line.identify(caller, &host.view().store))
         } else {
-            known_caller(host, &secret)
+            identify(host, &mut line, &secret)
         };
-        caller.iter().for_each(|caller| line.identify(caller, &host.view().store));
 
         // While no server responds, `down_policy` substitutes a caller: `Anyone`, or a token with the nil accessor.
         let is_resolved = caller.is_some_and(|caller| match caller.who {
@@ -148,9 +148,8 @@ impl Drop for AuditRecord {
         }
         let Some(secret) = self.unresolved.take() else { return audit.write(line) };
 
-        if let Some(caller) = known_caller(&self.host, &secret) {
-            line.identify(&caller, &self.host.view().store);
-        } else if self.needs_lookup
+        if identify(&self.host, &mut line, &secret).is_none()
+            && self.needs_lookup
             && !audit.is_synchronous()
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
             && let Ok(permit) = LOOKUPS.try_acquire()
@@ -187,9 +186,8 @@ impl<'a> ForwardedRecord<'a> {
     pub(super) fn begin(host: &'a Dispatcher, call: &Call) -> Option<Box<Self>> {
         let audit = host.audit.as_ref().filter(|audit| audit.is_searchable())?;
         let mut line = audit.begin(shared::original_write(call).as_ref().unwrap_or(call))?;
-        let caller = known_caller(host, call.secret());
-        caller.iter().for_each(|caller| line.identify(caller, &host.view().store));
-        Some(Box::new(Self { host, line: Some(line), unresolved: caller.is_none().then(|| call.secret().to_owned()) }))
+        let is_known = identify(host, &mut line, call.secret()).is_some();
+        Some(Box::new(Self { host, line: Some(line), unresolved: (!is_known).then(|| call.secret().to_owned()) }))
     }
 }
 
@@ -211,23 +209,26 @@ impl AuditLine for ForwardedRecord<'_> {
 
 impl Drop for ForwardedRecord<'_> {
     fn drop(&mut self) {
-        let view = self.host.view();
         let Some((mut line, audit)) = self.line.take().zip(self.host.audit.as_ref()) else { return };
-        if let Some(caller) = self.unresolved.as_ref().and_then(|secret| known_caller(self.host, secret)) {
-            line.identify(&caller, &view.store);
+        if let Some(secret) = &self.unresolved {
+            identify(self.host, &mut line, secret);
         }
-        if !line.is_passed_on(view.leading) {
+        if !line.is_passed_on(self.host.view().leading) {
             audit.write(line);
         }
     }
 }
 
-/// The caller with this secret, if this agent knows it without a server.
-fn known_caller(host: &Dispatcher, secret: &str) -> Option<Arc<Caller>> {
-    if host.facts().config.server {
-        return authorize::identify_locally(host, &host.view(), secret).ok();
-    }
-    let resolver = host.resolver();
-    let cached = || resolver.told(secret, host.now(), host.unix_ms()).map(|(caller, _)| caller);
-    resolver.without_catalog(secret).ok()?.or_else(cached)
+/// Names the caller with this secret in the line and returns it, if this agent knows it without a server.
+fn identify(host: &Dispatcher, line: &mut Line, secret: &str) -> Option<Arc<Caller>> {
+    let view = host.view();
+    let caller = if host.facts().config.server {
+        authorize::identify_locally(host, &view, secret).ok()?
+    } else {
+        let resolver = host.resolver();
+        let cached = || resolver.told(secret, host.now(), host.unix_ms()).map(|(caller, _)| caller);
+        resolver.without_catalog(secret).ok()?.or_else(cached)?
+    };
+    line.identify(&caller, &view.store);
+    Some(caller)
 }

@@ -21,7 +21,7 @@ use std::{fs, mem, thread};
 /// The size at which a file is rotated, and that of each queue, in bytes.
 const FILE_MAX: usize = 4 << 20;
 /// The pause between batches, during which no request wakes the thread.
-const BATCH_INTERVAL: Duration = Duration::from_millis(20);
+const BATCH_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum delay before a written line is synced. A sync for each batch would slow the Raft log on the same disk.
 const SYNC_DELAY: Duration = Duration::from_secs(1);
 
