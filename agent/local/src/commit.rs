@@ -9,11 +9,13 @@ use super::spec::ServiceSpec;
 use super::state::{Key, Local, LocalCheck, LocalService};
 use super::validate::{Origin, check_removal};
 use crate::checks::{CheckSpec, Flaps, Kind, Placement};
+use lictor_base::date::rfc3339;
 use lictor_base::time::Instant;
 use lictor_catalog::model::{CheckId, ServiceId};
 use lictor_catalog::shared_node::CheckReplacement;
 use lictor_catalog::{Check, Status};
 use std::sync::Arc;
+use std::time::Duration;
 
 impl Local {
     /// Applies a change that was validated, perhaps some time ago: what it depends on may be gone by now.
@@ -51,11 +53,11 @@ impl Local {
                 Ok(())
             }
             Change::NodeMaintenance(Some(reason)) => {
-                self.commit_maintenance(now, &ServiceId::default(), &reason, effects)
+                self.commit_maintenance(now, &ServiceId::default(), &reason, None, effects)
             }
-            Change::ServiceMaintenance(id, Some(reason)) => self.commit_maintenance(now, &id, &reason, effects),
+            Change::ServiceMaintenance(id, Some(reason)) => self.commit_maintenance(now, &id, &reason, None, effects),
             Change::Drain(drain) => {
-                self.commit_maintenance(now, &drain.service_id, &drain.reason, effects)?;
+                self.commit_maintenance(now, &drain.service_id, &drain.reason, drain.duration, effects)?;
                 self.mark_drain(now, &drain.service_id, drain.duration);
                 Ok(())
             }
@@ -108,9 +110,10 @@ impl Local {
         now: Instant,
         service: &ServiceId,
         reason: &str,
+        duration: Option<Duration>,
         effects: &mut Vec<Effect>,
     ) -> Result<(), Refused> {
-        if self.put_maintenance(now, service, reason) {
+        if self.put_maintenance(now, service, reason, duration) {
             return Ok(());
         }
         effects.push(Effect::Persist { ticket: None, writes: check_removal(&CheckId::maintenance_of(service)).into() });
@@ -246,14 +249,23 @@ impl Local {
         true
     }
 
-    /// Puts a service or the node into maintenance; returns `false` if the service does not exist.
-    pub(super) fn put_maintenance(&mut self, now: Instant, service: &ServiceId, reason: &str) -> bool {
+    /// Puts a service or the node into maintenance; returns `false` if the service does not exist. The check's output
+    /// names the end that `duration` gives to a drain.
+    pub(super) fn put_maintenance(
+        &mut self,
+        now: Instant,
+        service: &ServiceId,
+        reason: &str,
+        duration: Option<Duration>,
+    ) -> bool {
         let row = match self.services.get(&service.folded()).map(|entry| &entry.row) {
             None if service.is_empty() => maintenance::check(service, reason),
             None => return false,
             Some(row) => maintenance::check(&row.id, reason),
         };
-        let row = self.with_labels(row);
+        let end = duration.map(|duration| rfc3339(self.unix_ms(now + duration)));
+        let output = end.map(|end| format!("The drain ends at {end}.")).unwrap_or_default();
+        let row = self.with_labels(Check { output, ..row });
 
         let entry = LocalCheck {
             spec: None,

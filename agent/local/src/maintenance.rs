@@ -164,7 +164,7 @@ impl Local {
             writes.extend(check_removal(&key(service_id)));
             return true;
         }
-        let exists = self.put_maintenance(now, service_id, reason);
+        let exists = self.put_maintenance(now, service_id, reason, remaining);
         if exists && drain.is_some() {
             self.mark_drain(now, service_id, remaining);
         }
