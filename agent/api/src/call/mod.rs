@@ -244,7 +244,7 @@ pub enum Form {
     List,
     /// The names and tags of instances, on nodes whose meta says this (`catalog/services` with a filter).
     Names { meta: Vec<(String, String)> },
-    /// The holder of the lock on a key (`lock/sequencer`).
+    /// The holder of the lock on a key (`lock/sequencer`), or on each key that has one (`internal/ui/locks`).
     Sequencer,
     /// A root as PEM (`?pem`).
     Pem,

@@ -60,6 +60,12 @@ pub(super) fn publications(context: &Context<'_>, call: &Call, name: &str) -> Re
     read(context, call, Query::Mesh(MeshQuery::Entries(None)), Encoding { form, ..Encoding::default() })
 }
 
+/// The locks on the keys with a prefix, without their values. An addition to Consul's API.
+pub(super) fn locks(context: &Context<'_>, call: &Call, prefix: &str) -> Result<Plan, Reply> {
+    let encoding = Encoding { form: Form::Sequencer, ..Encoding::default() };
+    read(context, call, Query::KvList { prefix: prefix.to_owned() }, encoding)
+}
+
 /// Lists the services that are exported to peers: always none, since lictor has no cluster peering.
 pub(crate) fn exported(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     read_all_nodes(context, call, Form::Absent, None)

@@ -8,7 +8,7 @@ use crate::http::route::Permission::{Filtered, Read};
 use crate::http::route::Route;
 use crate::http::route::ServedBy::{Agent, Catalog};
 use crate::http::ui;
-use crate::http::wire::{Listed, Overview, ServicePublications, Topology, WireNodeDump};
+use crate::http::wire::{Listed, Overview, ServicePublications, Topology, WireNodeDump, WireSequencer};
 use lictor_catalog::acl::Resource;
 
 pub(super) const ROUTES: &[Route] =
@@ -47,6 +47,11 @@ pub(super) const ROUTES: &[Route] =
             "The addresses at which API gateways publish a service, and all those of a gateway with this name",
             &[param::READ],
             one::<ServicePublications>(),
+        ),
+        get("/v1/internal/ui/locks/{key}", Filtered, Catalog, ui::locks).says(
+            "The locks that are held on the keys with this prefix; an addition to Consul's API",
+            &[param::READ],
+            list::<WireSequencer<'_>>(),
         ),
         get("/v1/internal/ui/exported-services", Filtered, Catalog, ui::exported).says(
             "The services exported to other clusters; always empty",

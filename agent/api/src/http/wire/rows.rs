@@ -96,6 +96,9 @@ pub(super) fn plain(query: &Query, rows: &Rows, encoding: &Encoding, datacenter:
             go::to_vec(&shown, pretty, rows.len() * ROW + 2)
         }
         Rows::KvEntry(row) => return key(row.as_ref(), encoding),
+        Rows::KvEntries(rows) if encoding.form == Form::Sequencer => {
+            go::to_vec(&Vec::from_iter(rows.iter().filter_map(|row| WireSequencer::of(&row.entry()))), pretty, ROW)
+        }
         Rows::KvEntries(rows) if rows.is_empty() => return Encoded::not_found(),
         Rows::KvEntries(rows) => entries(rows, pretty),
         // No keys under a prefix mean that the prefix does not exist; without a prefix, that the store is empty.
