@@ -13,8 +13,8 @@ use std::sync::Arc;
 pub struct Standing {
     /// The instance.
     pub instance: Instance,
-    /// The check that determines its status: of the worst checks, the one that failed first; if all pass, the one that
-    /// recovered last.
+    /// The check that determines its status: maintenance, or else of the worst checks the one that failed first; if all
+    /// pass, the one that recovered last.
     pub check: Option<Arc<Check>>,
     /// The last changes of that check's status, the oldest first.
     pub history: Vec<Transition>,
@@ -95,7 +95,7 @@ fn standing(store: &Store, instance: Instance) -> Standing {
     let deciding = instance.checks.iter().filter(|check| check.status == status);
     let check = match status {
         Status::Passing => deciding.max_by_key(|check| since(check)),
-        _ => deciding.max_by_key(|check| Reverse(since(check))),
+        _ => deciding.max_by_key(|check| (check.is_planned_maintenance(), Reverse(since(check)))),
     };
     let check = check.cloned();
 

@@ -227,10 +227,16 @@ fn visible_size(store: &Store, name: &str, permissions: &dyn Authorizer) -> usiz
     }
 }
 
+/// Whether an instance or its proxy is in maintenance. It gets no requests, so its failures do not affect its service.
+fn is_stopped_on_purpose(store: &Store, row: &Arc<Service>) -> bool {
+    [row, store.instance_behind(row)].iter().any(|row| store.is_in_maintenance(&row.node, &row.id))
+}
+
 /// One trouble for each of these checks of one node.
 fn of_node(store: &Store, checks: &[&Arc<Check>], permissions: &dyn Authorizer) -> Vec<Trouble> {
     let node = &checks[0].node;
-    let names = store.services_of(node).map(|row| store.instance_behind(row).owner());
+    let serving = store.services_of(node).filter(|row| !is_stopped_on_purpose(store, row));
+    let names = serving.map(|row| store.instance_behind(row).owner());
     let names = names.filter(|name| **name != *"consul" && permissions.service_read(name));
     let touches = Arc::new(BTreeSet::from_iter(names));
     let is_of_group = store.node(node).is_some_and(|node| node.is_of_group());
@@ -251,7 +257,7 @@ fn of_checks(store: &Store, checks: &[&Arc<Check>], permissions: &dyn Authorizer
         let Some(row) = store.service(&check.node, &check.service_id) else { continue };
         let instance = store.instance_behind(row);
         let service = instance.owner();
-        if permissions.service_read(&service) {
+        if !is_stopped_on_purpose(store, row) && permissions.service_read(&service) {
             groups.entry((service.folded(), &*check.name)).or_default().push((*check, instance));
         }
     }

@@ -3,7 +3,7 @@
 use super::apply::Change;
 use super::{Refusal, Store};
 use crate::command::{EDITS_LEVEL, Register};
-use crate::model::{Check, Node, NodeName, Service, ServiceName, Status};
+use crate::model::{Check, CheckId, Node, NodeName, Service, ServiceName, Status};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -51,6 +51,12 @@ impl Store {
                 as u64
         };
         affected.into_iter().map(|(key, name)| (name, remaining(&key))).collect()
+    }
+
+    /// Whether an instance, or with an empty ID a node, is drained or in maintenance. That of a node includes its instances.
+    pub fn is_in_maintenance(&self, node: &str, id: &str) -> bool {
+        let mut checks = ["", id].into_iter().filter_map(|id| self.check(node, &CheckId::maintenance_of(id)));
+        checks.any(|check| check.is_planned_maintenance())
     }
 
     /// The worst status among the checks of an instance and of its node.
