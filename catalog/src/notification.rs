@@ -17,6 +17,8 @@ pub enum Subject {
     Node(String),
     /// The services and nodes for which a block has no row left.
     Others,
+    /// The conditions of the whole datacenter, which the leader finds.
+    Datacenter,
 }
 
 /// Why a subject needs attention, from the mildest cause to the worst.

@@ -84,6 +84,7 @@ fn subject(entry: &Value) -> Subject {
         Some("service") => Subject::Service(name),
         Some("node") => Subject::Node(name),
         Some("cluster") => Subject::Cluster,
+        Some("datacenter") => Subject::Datacenter,
         _ => Subject::Others,
     }
 }

@@ -36,6 +36,34 @@ impl Condition {
     }
 }
 
+impl ConditionKind {
+    /// Whether the problem is that of the whole datacenter, and not of the server that has found it.
+    pub const fn is_of_cluster(self) -> bool {
+        matches!(
+            self,
+            Self::NoLeader
+                | Self::TooFewServers
+                | Self::VoterLost
+                | Self::ServerUnauthorized
+                | Self::ServerOutdated
+                | Self::AgentOutdated
+                | Self::MassFailure
+                | Self::MeshRoot
+                | Self::MeshDenial
+                | Self::AuthMethodToken
+                | Self::SyncStopped
+                | Self::SyncIncomplete
+                | Self::DatacenterLost
+                | Self::DuplicateDatacenter
+                | Self::TwoPrimaries
+                | Self::ReplicationStalled
+                | Self::ReplicationBlocked
+                | Self::SecondaryStalled
+                | Self::TokensReturned
+        )
+    }
+}
+
 macro_rules! kinds {
     ($($kind:ident $name:literal $status:ident $title:literal $meaning:literal $remedy:literal;)+) => {
         /// The problems that agents can find.

@@ -100,13 +100,14 @@ fn merge(known: Vec<WireTrouble>, stored: Vec<WireTrouble>, announced: Vec<WireT
     let mut listed = BTreeSet::new();
     let mut troubles: Vec<_> = known.into_iter().chain(stored).chain(announced).collect();
     troubles.retain(|trouble| {
-        trouble.kind != WireTrouble::AGENT || listed.insert((trouble.node.to_lowercase(), trouble.condition.clone()))
+        !matches!(&*trouble.kind, WireTrouble::AGENT | WireTrouble::CLUSTER)
+            || listed.insert((trouble.node.to_lowercase(), trouble.condition.clone()))
     });
 
-    // A service without a usable instance already has a trouble that explains its undelivered calls.
+    // A service without a usable instance already has a trouble that explains its failed calls.
     let services = ServiceHealth::of_services(&troubles);
     troubles.retain(|trouble| {
-        trouble.condition != WireTrouble::CALLS_UNDELIVERED
+        !matches!(&*trouble.condition, WireTrouble::CALLS_UNDELIVERED | WireTrouble::CALLS_FAILING)
             || services.get(&*folded(&trouble.service)) < Some(&ServiceHealth::Missing)
     });
 
@@ -185,7 +186,7 @@ fn no_leader_trouble<H: Host>(
     let shown = |server: String| if permissions.node_read(&server) { server } else { "(hidden)".to_owned() };
     let condition = no_leader(status::failed_servers(host).into_iter().map(shown));
     let since = known.map(|active| since(host, active)).unwrap_or_default();
-    Some(WireTrouble { kind: WireTrouble::CLUSTER.to_owned(), since, ..WireTrouble::of_agent("", &condition) })
+    Some(WireTrouble { since, ..WireTrouble::of_agent("", &condition) })
 }
 
 fn of_this_agent<H: Host>(host: &H, active: &[Active], permissions: &RecordingAuthorizer<'_>) -> Vec<WireTrouble> {

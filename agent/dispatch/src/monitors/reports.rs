@@ -1,7 +1,7 @@
 //! The leader's responses about the failed requests that the callers of an instance report.
 
 use super::leader::is_live;
-use super::state::{Reporter, Suspect, Tally};
+use super::state::{Failure, Reporter, Suspect, Tally};
 use crate::admission::accessor;
 use crate::forward::RequestContext;
 use crate::host::{Attempt, Host};
@@ -13,7 +13,7 @@ use lictor_api::http::route::Permission;
 use lictor_api::http::traffic::PROGRAM_REMEDY;
 use lictor_api::http::wire::{WireTrouble, argument};
 use lictor_api::http::{self, reports};
-use lictor_base::time::Instant;
+use lictor_base::date::rfc3339;
 use lictor_catalog::acl::{Access, RecordingAuthorizer, Resource};
 use lictor_catalog::health::Target;
 use lictor_catalog::{Authorizer as _, Store};
@@ -64,24 +64,32 @@ pub(crate) fn respond<H: Host>(host: &H, request: &RequestContext<'_>, caller: &
 
 fn list<H: Host>(host: &H, store: &Store, tally: MutexGuard<'_, Tally>, call: &Call, caller: &Caller) -> Reply {
     let permissions = RecordingAuthorizer::new(&caller.may);
-    let mut troubles = failing_instances(store, &tally, call, caller, &permissions, host.now());
+    let mut troubles = failing_instances(store, &tally, call, caller, &permissions, host);
     drop(tally);
     if call.params.has("calls") {
-        troubles.extend(super::traffic::warnings(host, caller, &permissions));
+        // The trouble of an instance explains the failing calls of its service.
+        let explained = BTreeSet::from_iter(troubles.iter().map(|trouble| trouble.service.to_lowercase()));
+        let mut warnings = super::traffic::warnings(host, caller, &permissions);
+        warnings.retain(|warning| {
+            warning.condition != WireTrouble::CALLS_FAILING || !explained.contains(&warning.service.to_lowercase())
+        });
+        troubles.extend(warnings);
     }
 
     let reply = Reply::json(http::wire::shown(&troubles, http::pretty(host.facts(), call)));
     if permissions.left_out() && caller.hears_of_filters() { reply.with(FILTERED, "true") } else { reply }
 }
 
-fn failing_instances(
+fn failing_instances<H: Host>(
     store: &Store,
     tally: &Tally,
     call: &Call,
     caller: &Caller,
     permissions: &RecordingAuthorizer<'_>,
-    now: Instant,
+    host: &H,
 ) -> Vec<WireTrouble> {
+    let now = host.now();
+    let zero_ms = now.unix_ms_at_zero(host.unix_ms());
     let selected: Option<BTreeSet<_>> = call
         .params
         .get("service")
@@ -113,8 +121,9 @@ fn failing_instances(
 
     let mut failures = tally.callers.failures(is_selected, now);
     let listed = failures.by_ref().take(LISTED_MAX);
-    let mut troubles = Vec::from_iter(listed.filter_map(|(target, description, suspect)| {
-        trouble(target, description).map(|trouble| with_remedy(trouble, suspect))
+    let mut troubles = Vec::from_iter(listed.filter_map(|Failure { target, description, suspect, since }| {
+        let since = since.map(|since| rfc3339(since.unix_ms(zero_ms))).unwrap_or_default();
+        trouble(target, description).map(|trouble| with_remedy(WireTrouble { since, ..trouble }, suspect))
     }));
     troubles.sort_by(|trouble, other| (&trouble.service, &trouble.instances).cmp(&(&other.service, &other.instances)));
 

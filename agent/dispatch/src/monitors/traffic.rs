@@ -24,7 +24,7 @@ use lictor_catalog::{Authorizer, Service, Store};
 use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
 use lictor_local::checks::host_and_port;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const ROWS_MAX: usize = 1000;
 const INSTANCES_MAX: usize = 5;
@@ -228,10 +228,12 @@ fn has_wildcard_permissions(store: &Store, service: &str) -> bool {
 fn raises_warning(store: &Store, caller: &str, flow: &Flow) -> bool {
     // Without L7 permissions, intentions deny all calls of a caller or none, so earlier successes do not matter.
     let is_denied = flow.is_denied() && !has_wildcard_permissions(store, &flow.service);
-    (is_denied || flow.is_mostly_undelivered())
-        && !flow.service.is_empty()
-        && !flow.have_failures_stopped()
-        && !is_declared(store, caller, flow)
+    (is_denied || flow.is_mostly_undelivered()) && is_unexpected(store, caller, flow)
+}
+
+/// Whether the failures of a flow still go on, at a known service, and without the operator's consent.
+fn is_unexpected(store: &Store, caller: &str, flow: &Flow) -> bool {
+    !flow.service.is_empty() && !flow.have_failures_stopped() && !is_declared(store, caller, flow)
 }
 
 /// Whether the operator has declared that these calls may fail: by a minimum of 0, or by an intention for this caller.
@@ -248,31 +250,51 @@ fn is_declared(store: &Store, caller: &str, flow: &Flow) -> bool {
     is_denied || (flow.datacenter.is_empty() && store.is_optional(&folded(&flow.service)))
 }
 
-/// One warning for each pair of services whose calls are denied, or mostly undelivered. `recorder` notes the hidden ones.
+/// One warning for each pair of services whose calls are denied or mostly undelivered, and one for each service whose
+/// other calls fail. `recorder` notes the hidden ones.
 pub(super) fn warnings<H: Host>(host: &H, caller: &Caller, recorder: &RecordingAuthorizer<'_>) -> Vec<WireTrouble> {
     let view = host.view();
     let summary = host.state().monitoring().traffic_summary(&view, host.now());
-    let mut pairs: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    let mut undelivered: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    let mut failing: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for flow in &summary.flows {
-        if let Source::Service(source) = &flow.source
-            && raises_warning(&view.store, source, flow)
+        let Source::Service(source) = &flow.source else { continue };
+        // A service of this datacenter is not at fault for one of the same name in another.
+        let subject = if flow.datacenter.is_empty() { &flow.service } else { source };
+        if raises_warning(&view.store, source, flow) {
+            if is_visible(flow, recorder) {
+                undelivered.entry((subject, source, &flow.service)).or_default().push(flow);
+            }
+        } else if flow.error_share() >= FAILING_SHARE
+            && is_unexpected(&view.store, source, flow)
             && is_visible(flow, recorder)
         {
-            // A service of this datacenter is not at fault for one of the same name in another.
-            let subject = if flow.datacenter.is_empty() { &flow.service } else { source };
-            pairs.entry((subject, source, &flow.service)).or_default().push(flow);
+            failing.entry(subject).or_default().push((source, flow));
         }
     }
 
     let mut addresses = Addresses::new(&view.store, &caller.may);
     let mut troubles = Vec::new();
-    for ((subject, source, service), flows) in pairs.iter().take(WARNINGS_MAX) {
+    for ((subject, source, service), flows) in undelivered.iter().take(WARNINGS_MAX) {
         let output = examples(flows.iter().map(|flow| describe(source, flow, &addresses.last_failure(flow))));
         troubles.push(WireTrouble::of_undelivered(subject, source, service, output));
     }
-    if pairs.len() > WARNINGS_MAX || summary.has_overflowed {
-        let output =
-            "Calls may be undelivered between further services: there are too many reports to list or to hold.";
+    for (subject, flows) in failing.iter().take(WARNINGS_MAX) {
+        let output = examples(flows.iter().map(|(source, flow)| {
+            let failure = addresses.last_failure(flow);
+            format!(
+                "{:.0} % of the calls from {source} to {} fail: {failure}",
+                100.0 * flow.error_share(),
+                flow.target()
+            )
+        }));
+        let callers = BTreeSet::from_iter(flows.iter().map(|(source, _)| *source).filter(|source| source != subject));
+        let asked_by = callers.into_iter().cloned().collect();
+        troubles.push(WireTrouble { asked_by, ..WireTrouble::of_failing_calls(subject, output) });
+    }
+
+    if undelivered.len().max(failing.len()) > WARNINGS_MAX || summary.has_overflowed {
+        let output = "Calls may fail between further services: there are too many reports to list or to hold.";
         let remedy = "Run `lictor traffic`.";
         troubles.push(WireTrouble::of_visibility("more-reports", "Reports incomplete", output.to_owned(), remedy));
     }

@@ -1,7 +1,7 @@
 //! The two formats of a notification. Every name is reduced to characters that no receiver interprets.
 
 use lictor_catalog::Store;
-use lictor_catalog::model::{CheckId, folded};
+use lictor_catalog::model::folded;
 use lictor_catalog::notification::{Subject, TroubleCause};
 use lictor_config::facts::Facts;
 use lictor_config::{NotifyConfig, NotifyFormat};
@@ -81,6 +81,7 @@ impl<'a> Message<'a> {
             Subject::Service(name) => ("service", name.as_str()),
             Subject::Node(name) => ("node", name.as_str()),
             Subject::Others => ("others", ""),
+            Subject::Datacenter => ("datacenter", self.datacenter),
         };
         let names = |names: &BTreeSet<String>| Vec::from_iter(names.iter().take(LIST_MAX).map(|name| plain(name)));
         json!({
@@ -128,6 +129,7 @@ impl<'a> Message<'a> {
             (Subject::Others, None) => return "No further services or nodes are in trouble.".to_owned(),
             (Subject::Others, Some(all)) => return format!("{} further services or nodes are in trouble.", all.count),
             (Subject::Cluster, _) => format!("Server {}", quoted(self.server)),
+            (Subject::Datacenter, _) => "The cluster".to_owned(),
             (Subject::Service(name), _) => format!("Service {}", quoted(name)),
             (Subject::Node(name), _) => format!("Node {}", quoted(name)),
         };
@@ -151,30 +153,23 @@ impl<'a> Message<'a> {
         // The node and the ID of each instance, or the node alone.
         let (is_selected, members): (_, Vec<(&str, &str)>) = match subject {
             Subject::Service(name) => {
-                let instances = self.store.services().filter(|instance| folded(&instance.name) == *name);
+                let instances = self.store.endpoints_of(name).filter(|instance| folded(&instance.name) == *name);
                 (self.block.selects(name), instances.map(|instance| (&*instance.node, &*instance.id)).collect())
             }
             Subject::Node(name) => (
                 self.block.services.is_none(),
                 self.store.node(name).map(|node| (&*node.name, "")).into_iter().collect(),
             ),
-            Subject::Cluster | Subject::Others => (false, Vec::new()),
+            Subject::Datacenter if self.block.services.is_none() => return "has recovered",
+            Subject::Cluster | Subject::Datacenter | Subject::Others => (false, Vec::new()),
         };
         match members {
             _ if !is_selected => "is no longer reported",
             _ if members.is_empty() => "is no longer registered",
-            _ if members.iter().all(|(node, id)| is_in_maintenance(self.store, node, id)) => "is in maintenance",
+            _ if members.iter().all(|(node, id)| self.store.is_in_maintenance(node, id)) => "is in maintenance",
             _ => "has recovered",
         }
     }
-}
-
-/// Whether an instance, or with an empty ID a node, is in maintenance.
-pub(crate) fn is_in_maintenance(store: &Store, node: &str, id: &str) -> bool {
-    ["", id]
-        .into_iter()
-        .filter_map(|id| store.check(node, &CheckId::maintenance_of(id)))
-        .any(|check| check.is_planned_maintenance())
 }
 
 fn list(title: &str, names: &BTreeSet<String>) -> String {

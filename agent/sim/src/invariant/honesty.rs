@@ -85,7 +85,9 @@ fn names(trouble: &Trouble, Disagreement { agent, service, node, port, .. }: &Di
         }
         // An agent that cannot verify the caller's token reports its own conditions without its name.
         WireTrouble::AGENT if trouble.node.is_empty() => true,
-        WireTrouble::AGENT | WireTrouble::NODE | WireTrouble::SERVER => [node, &agent.name].contains(&&trouble.node),
+        WireTrouble::AGENT | WireTrouble::CLUSTER | WireTrouble::NODE | WireTrouble::SERVER => {
+            [node, &agent.name].contains(&&trouble.node)
+        }
         _ => false,
     }
 }

@@ -73,6 +73,7 @@ fn had_trouble(sim: &Simulation, subject: &Subject, period: Range<u64>) -> bool 
                 && (is_of_service || matches!(trouble.health(), ServiceHealth::Down | ServiceHealth::Missing))
         }
         Subject::Node(name) => trouble.node == *name,
+        Subject::Datacenter => trouble.kind == WireTrouble::CLUSTER,
         Subject::Cluster | Subject::Others => false,
     })
 }

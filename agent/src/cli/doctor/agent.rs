@@ -73,7 +73,7 @@ pub(super) fn examine(client: &Client, troubles: Troubles, report: &mut Report) 
                     }
                     report.add(of_service("has no instance left", trouble));
                 }
-                WireTrouble::CALLS_UNDELIVERED => report.add(trouble),
+                WireTrouble::CALLS_UNDELIVERED | WireTrouble::CALLS_FAILING => report.add(trouble),
                 WireTrouble::CALLER_REPORTS => report.add(of_callers(trouble)),
                 _ => checks += usize::from(!explains_outage(&trouble)),
             },

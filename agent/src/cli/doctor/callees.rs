@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The findings that a failure of a called service can cause.
 const SYMPTOMS: [&str; 4] =
-    ["checks-failing", "calls-failing", WireTrouble::CALLER_REPORTS, WireTrouble::BELOW_MINIMUM];
+    ["checks-failing", WireTrouble::CALLS_FAILING, WireTrouble::CALLER_REPORTS, WireTrouble::BELOW_MINIMUM];
 
 /// The services that each caller calls. All names are in lower case.
 type Calls = BTreeMap<String, BTreeSet<String>>;

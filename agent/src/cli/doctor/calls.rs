@@ -5,6 +5,7 @@ use super::service::LISTED_MAX;
 use crate::cli::client::Client;
 use crate::cli::traffic;
 use lictor_api::http::traffic::{NOT_HTTP, PROGRAM_REMEDY, PROGRAM_UNREACHABLE};
+use lictor_api::http::wire::WireTrouble;
 use lictor_api::http::wire::traffic::{WireCalledInstance, WireFlow, WireTraffic};
 use lictor_catalog::mesh::Chain;
 use lictor_catalog::model::folded;
@@ -123,7 +124,7 @@ fn failing_calls(flows: &[WireFlow], caller: Option<&str>) -> Option<Finding> {
     let remedy = "`lictor traffic SERVICE` names the instances that fail most. Read their logs and that of the caller's \
                   sidecar. Status 502 or 503 may come from an Envoy that cannot reach its program.";
     let remedy = if failing.all(is_denied) { denial_remedy } else { remedy };
-    (!lines.is_empty()).then(|| Finding::warning("calls-failing", "Calls fail", cause_lines(lines), remedy))
+    (!lines.is_empty()).then(|| Finding::warning(WireTrouble::CALLS_FAILING, "Calls fail", cause_lines(lines), remedy))
 }
 
 #[cfg(test)]

@@ -60,7 +60,7 @@ fn repeats(finding: &Finding, report: &Report) -> bool {
     match &*finding.name {
         WireTrouble::SERVICE_DOWN => report.findings.iter().any(Finding::is_critical),
         // A later step examines the reported calls, restricted to those of the caller.
-        WireTrouble::CALLS_UNDELIVERED => true,
+        WireTrouble::CALLS_UNDELIVERED | WireTrouble::CALLS_FAILING => true,
         WireTrouble::BELOW_MINIMUM | WireTrouble::CALLER_REPORTS => has(&finding.name),
         _ => false,
     }

@@ -4,7 +4,7 @@ use super::ServiceHealth;
 use super::state::{address, truncate};
 use lictor_base::date::rfc3339;
 use lictor_base::list::examples;
-use lictor_catalog::model::{Check, Condition, Node, ServerState, Service, Status, folded};
+use lictor_catalog::model::{Check, Condition, ConditionKind, Node, ServerState, Service, Status, folded};
 use lictor_catalog::query::{Cause, ServiceConsumer, Trouble};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -29,7 +29,7 @@ pub struct WireTrouble {
     /// Where the cause is: in a `service`, a `node`, a `server`, an `agent` or the `cluster`. `visibility` says that the list
     /// may be incomplete.
     pub kind: String,
-    /// The node, server or agent; empty for the other kinds.
+    /// The node, server or agent. For the `cluster`, it is the server that has found the problem, if any.
     pub node: String,
     /// The affected service. For a proxy's trouble, this is the service behind the proxy.
     pub service: String,
@@ -90,7 +90,7 @@ impl WireTrouble {
     pub const CLUSTER: &str = "cluster";
     pub const VISIBILITY: &str = "visibility";
     /// The kinds that the leader's metrics count.
-    pub const COUNTED_KINDS: [&str; 4] = [Self::SERVICE, Self::NODE, Self::SERVER, Self::AGENT];
+    pub const COUNTED_KINDS: [&str; 5] = [Self::SERVICE, Self::NODE, Self::SERVER, Self::AGENT, Self::CLUSTER];
     /// The condition of a service that has no usable instance because of maintenance.
     pub const MAINTENANCE: &str = "maintenance";
     /// The condition of a service below `lictor-min-available`. It lists the failing instances that stay in discovery.
@@ -99,6 +99,8 @@ impl WireTrouble {
     pub const CALLER_REPORTS: &str = "caller-reports";
     /// The condition of a service that fails to receive most of the calls from one caller.
     pub const CALLS_UNDELIVERED: &str = "calls-undelivered";
+    /// The condition of a service whose calls fail, although most arrive.
+    pub const CALLS_FAILING: &str = "calls-failing";
     /// The condition of an API gateway with an unbound route, a closed port, or a missing or expiring certificate.
     pub const GATEWAY_INCOMPLETE: &str = "gateway-incomplete";
     /// The condition of a database with more than one passing primary. The trouble lists those primaries.
@@ -135,13 +137,13 @@ impl WireTrouble {
         list.into_iter().zip(troubles).filter(|(_, trouble)| is_listed(trouble)).map(|(listed, _)| listed).collect()
     }
 
-    /// A condition of the agent on `node`. An empty detail is one that the reader may not see.
+    /// A condition that the agent on `node` has found. An empty detail is one that the reader may not see.
     pub fn of_agent(node: &str, condition: &Condition) -> Self {
         let Condition { name, status, detail } = condition;
         let kind = condition.kind();
         Self {
             status: status.as_str().to_owned(),
-            kind: Self::AGENT.to_owned(),
+            kind: if kind.is_some_and(ConditionKind::is_of_cluster) { Self::CLUSTER } else { Self::AGENT }.to_owned(),
             node: node.to_owned(),
             check: kind.map_or(name.as_str(), |kind| kind.title()).to_owned(),
             output: if detail.is_empty() { Self::DETAIL_HIDDEN } else { detail }.to_owned(),
@@ -188,6 +190,24 @@ impl WireTrouble {
             condition: Self::CALLS_UNDELIVERED.to_owned(),
             health: ServiceHealth::Degraded.as_str().to_owned(),
             remedy,
+            ..Self::default()
+        }
+    }
+
+    /// The trouble of failing calls. `subject` is the called service, or the caller if that service is remote.
+    pub fn of_failing_calls(subject: &str, output: String) -> Self {
+        Self {
+            status: Status::Warning.as_str().to_owned(),
+            kind: Self::SERVICE.to_owned(),
+            service: subject.to_owned(),
+            check: "Calls fail".to_owned(),
+            output,
+            condition: Self::CALLS_FAILING.to_owned(),
+            health: ServiceHealth::Degraded.as_str().to_owned(),
+            remedy: format!(
+                "`lictor doctor {}` looks for the cause, also in the services that it calls.",
+                argument(subject)
+            ),
             ..Self::default()
         }
     }

@@ -62,6 +62,8 @@ struct ReportedInstance {
     is_removed: bool,
     /// Why the instance is not removed despite its failures; empty if there is no such reason.
     obstacle: &'static str,
+    /// When this leader got the first of the reports that have suspected the instance ever since.
+    suspected_since: Option<Instant>,
 }
 
 /// How well the other instances in a caller's report serve that caller, from the worst to the best.
@@ -97,6 +99,14 @@ pub(crate) enum Suspect {
     /// The proxy cannot reach the program.
     Program,
     Unknown,
+}
+
+/// An instance that fails for a caller.
+pub(crate) struct Failure<'a> {
+    pub(crate) target: &'a Target,
+    pub(crate) description: String,
+    pub(crate) suspect: Suspect,
+    pub(crate) since: Option<Instant>,
 }
 
 /// What the callers on one node have reported of an instance.
@@ -224,6 +234,7 @@ impl Callers {
             removal: None,
             is_removed: false,
             obstacle: "",
+            suspected_since: None,
         })
     }
 
@@ -320,13 +331,13 @@ impl Callers {
             .collect()
     }
 
-    /// The selected instances that fail for a caller, each with a description. If callers fail at all instances of a
+    /// The selected instances that fail for a caller. If callers fail at all instances of a
     /// service, only one of those is returned.
     pub(crate) fn failures(
         &self,
         is_selected: impl Fn(&Target) -> bool,
         now: Instant,
-    ) -> impl Iterator<Item = (&Target, String, Suspect)> {
+    ) -> impl Iterator<Item = Failure<'_>> {
         let mut services = BTreeSet::new();
         let listed = self.instances.values().filter(move |instance| {
             let target = &instance.target;
@@ -346,7 +357,12 @@ impl Callers {
                 _ if instance.obstacle.is_empty() => failures(),
                 _ => format!("{}; it stays, as {}", failures(), instance.obstacle),
             };
-            (&instance.target, description, instance.suspect())
+            Failure {
+                target: &instance.target,
+                description,
+                suspect: instance.suspect(),
+                since: instance.suspected_since,
+            }
         })
     }
 }
@@ -361,6 +377,9 @@ impl ReportedInstance {
     fn cast(&mut self, node: &Arc<str>, vote: CallerVote) -> bool {
         if !vote.is_listed && self.votes.get(node).is_some_and(|earlier| earlier.is_listed) {
             return false;
+        }
+        if vote.has_failed && !self.is_suspected() {
+            self.suspected_since = Some(vote.received);
         }
         self.votes.insert(Arc::clone(node), vote).is_none()
     }

@@ -17,7 +17,7 @@ mod tests;
 pub(super) mod traffic;
 mod worker;
 
-pub(crate) use callers::{Reporter, Suspect};
+pub(crate) use callers::{Failure, Reporter, Suspect};
 pub(crate) use poll::{OUTPUT_INTERVAL, RECOVERY};
 pub(crate) use tally::Tally;
 pub(crate) use worker::Worker;

@@ -4,7 +4,7 @@ use super::ledger::Findings;
 use crate::dispatch::alerts::Alert;
 use crate::dispatch::troubles;
 use crate::host::Host;
-use crate::notify::message::{Finding, is_in_maintenance};
+use crate::notify::message::Finding;
 use lictor_api::http::wire::WireTrouble;
 use lictor_catalog::model::folded;
 use lictor_catalog::notification::Subject;
@@ -19,8 +19,9 @@ pub(super) fn at_leader<H: Host>(host: &H, view: &View, block: &NotifyConfig) ->
     alerts.push(Alert::of_servers(view));
 
     let is_reported = |subject: &Subject| match subject {
-        Subject::Node(name) => block.services.is_none() && !is_in_maintenance(&view.store, name, ""),
+        Subject::Node(name) => block.services.is_none() && !view.store.is_in_maintenance(name, ""),
         Subject::Service(name) => block.selects(name),
+        Subject::Datacenter => block.services.is_none(),
         Subject::Cluster | Subject::Others => true,
     };
     let mut findings = Findings::new();
@@ -53,7 +54,11 @@ fn title(trouble: &WireTrouble) -> Option<&str> {
 
 fn subject(kind: &str, name: &str) -> Subject {
     let name = folded(name).into_owned();
-    if kind == WireTrouble::SERVICE { Subject::Service(name) } else { Subject::Node(name) }
+    match kind {
+        WireTrouble::SERVICE => Subject::Service(name),
+        WireTrouble::CLUSTER => Subject::Datacenter,
+        _ => Subject::Node(name),
+    }
 }
 
 /// Whether a trouble is critical, and is neither an instance's check nor maintenance, which every deploy causes.

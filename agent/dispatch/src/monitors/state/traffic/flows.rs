@@ -264,6 +264,13 @@ impl Flow {
         self.calls >= CALLS_MIN && 2.0 * (self.unrecovered + self.unintended) >= self.rates.total()
     }
 
+    /// The share of the calls that got 5xx or no response. It is 0 unless as many failed as [`Self::is_mostly_undelivered`]
+    /// needs at least.
+    pub(crate) fn error_share(&self) -> f64 {
+        let share = (self.rates.server_errors + self.unrecovered) / self.rates.total();
+        if (2.0 * share * self.calls as f64).round() >= CALLS_MIN as f64 { share } else { 0.0 }
+    }
+
     /// Whether enough calls were denied unintentionally, and no other failure is more frequent.
     pub(crate) fn is_denied(&self) -> bool {
         self.has_many_unintended && self.last_failure == DENIED
