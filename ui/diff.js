@@ -1,10 +1,18 @@
-// Compares texts by lines.
+// Compares values, and texts by lines.
 
 /** @typedef {{start: number, removed: string[], added: string[]}} Hunk `start` counts the lines of the old text. */
 
 const LINE_END = /\r\n|\r|\n/g;
 /** The search for the end of a hunk is quadratic. Beyond this many lines, the rest of the text is one hunk. */
 const MAX_HUNK_LINES = 1000;
+
+/**
+ * @param {unknown} left
+ * @param {unknown} right
+ */
+export function isEqual(left, right) {
+  return left === right || JSON.stringify(left) === JSON.stringify(right);
+}
 
 /** @param {string} text */
 export function splitLines(text) {
@@ -51,32 +59,6 @@ function nextCommonLine(left, right, leftStart, rightStart) {
     }
   }
   return [left.length, right.length];
-}
-
-/**
- * Applies the changes of both sides. Where they replace the same lines, `mine` applies.
- * @param {string[]} base
- * @param {string[]} mine
- * @param {string[]} theirs
- */
-export function mergeLines(base, mine, theirs) {
-  const own = diffLines(base, mine);
-  /** @param {Hunk} hunk */
-  const endOf = ({ start, removed }) => start + removed.length;
-  /** @param {Hunk} hunk */
-  const isSeparate = (hunk) =>
-    own.every(
-      (other) =>
-        (other.start >= endOf(hunk) || hunk.start >= endOf(other)) && JSON.stringify(other) !== JSON.stringify(hunk),
-    );
-  const hunks = [...own, ...diffLines(base, theirs).filter(isSeparate)];
-
-  // From the end, so that the positions of the others stay valid.
-  hunks.sort((left, right) => right.start - left.start || endOf(right) - endOf(left));
-  return hunks.reduce(
-    (lines, hunk) => [...lines.slice(0, hunk.start), ...hunk.added, ...lines.slice(endOf(hunk))],
-    base,
-  );
 }
 
 /**

@@ -14,6 +14,8 @@
 
 /** @type {WeakMap<Element, Record<string, Handler>>} */
 const handlersByElement = new WeakMap();
+/** @type {WeakMap<Element, Set<Element>>} The rows that have come or changed while the order of a list is kept. */
+const newsByList = new WeakMap();
 
 /**
  * Builds an HTML element.
@@ -200,9 +202,12 @@ function replaceHandlers(current, next) {
   handlersByElement.set(current, handlers);
 }
 
-/** Attributes for a list whose rows must not move while it is hovered or focused, unless the URL changes. */
-export function stableOrder() {
-  return { 'data-still': location.href };
+/**
+ * Attributes for a list whose rows must not move while it is hovered or focused, unless the URL changes.
+ * @param {boolean} hasPages Such a list does move when a row leaves its page, since that row need not be gone.
+ */
+export function stableOrder(hasPages) {
+  return { 'data-still': location.href, 'data-paged': hasPages };
 }
 
 /**
@@ -221,20 +226,19 @@ function mustKeepRowOrder(current, next) {
   if (current.getAttribute('data-still') !== location.href || !next.hasAttribute('data-still')) {
     return false;
   }
-  const [currentOrder, nextOrder] = [current, next].map((list) =>
-    rowLinks(list)
-      .map((link) => link.href)
-      .join(),
-  );
+  const [currentOrder, nextOrder] = [current, next].map((list) => rowLinks(list).map((link) => link.href));
+  const staysOnPage = !next.hasAttribute('data-paged') || currentOrder.every((href) => nextOrder.includes(href));
   return (
-    currentOrder !== nextOrder &&
+    currentOrder.join() !== nextOrder.join() &&
+    staysOnPage &&
     !matchMedia('(pointer: coarse)').matches &&
     current.matches(':hover, :has(:focus-visible)')
   );
 }
 
 /**
- * Shows every change without moving a row: removed rows are struck out, and new ones are appended and named.
+ * Shows every change without moving a row: removed rows are struck out, and new ones are appended. Those that are
+ * new or have another status are named above the list, since they may be out of sight.
  * @param {Element} current
  * @param {Element} next
  */
@@ -244,23 +248,40 @@ function patchRowsInPlace(current, next) {
     patchElement(head, nextHead);
   }
 
+  const news = (current.hasAttribute('data-news') && newsByList.get(current)) || new Set();
+  newsByList.set(current, news);
+
   const [body, nextBody] = [current, next].map((list) => list.querySelector('tbody') ?? list);
   const unmatched = Map.groupBy(nextBody.children, rowKey);
+  /** @type {Element[]} */
+  const changed = [];
   for (const row of [...body.children]) {
     const match = unmatched.get(rowKey(row))?.shift();
-    if (match) {
-      patchNode(row, match);
-    } else {
+    if (!match) {
       row.classList.add('gone');
+      continue;
     }
+    if (describeRow(row) !== describeRow(match)) {
+      changed.push(row);
+    }
+    patchNode(row, match);
   }
 
   const added = [...unmatched.values()].flat();
   body.append(...added);
-  const news = [current.getAttribute('data-news'), ...added.map((row) => linkOf(row)?.textContent)].filter(Boolean);
-  if (news.length) {
-    current.setAttribute('data-news', news.join(', '));
+  [...changed, ...added].forEach((row) => news.add(row));
+  const names = [...body.children].filter((row) => news.has(row) && !row.matches('.gone')).map(describeRow);
+  if (names.length) {
+    current.setAttribute('data-news', names.join(', '));
+  } else {
+    current.removeAttribute('data-news');
   }
+}
+
+/** @param {Element} row */
+function describeRow(row) {
+  const status = row.querySelector('.health')?.textContent ?? row.querySelector('.mark')?.getAttribute('aria-label');
+  return `${linkOf(row)?.textContent}${status ? ` (${status})` : ''}`;
 }
 
 /** @param {Element} row */

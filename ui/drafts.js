@@ -1,8 +1,10 @@
 // What has been typed and not saved, for all editors. A draft outlasts navigation, conflicts and a change of token.
 // It may hold secrets, so it is only in memory, and the browser asks before it unloads one.
 
-import { keepLineEnds, mergeLines, splitLines } from './diff.js';
+import { isEqual } from './diff.js';
 import { currentQuery, withQuery } from './router.js';
+
+/** @import { Choice } from './merge.js' */
 
 /**
  * @template Stored, Fields
@@ -11,10 +13,12 @@ import { currentQuery, withQuery } from './router.js';
  * @property {() => string} title
  * @property {(stored: Stored | undefined) => Fields} toFields
  * @property {Stored | undefined} original What a save replaces.
+ * @property {Stored} [deleted] The original, once another client has deleted it. A save brings back what the form lacks.
  * @property {Fields} baseline The fields of `original`.
  * @property {Fields} fields
  * @property {Fields} [sent] Those of the last write, which may have been applied without a response.
  * @property {{stored: Stored | undefined}} [conflict] What another client has put in the place of `original`.
+ * @property {Map<string, Choice>} choices For what both have changed, by the conflict as JSON.
  * @property {string} [error]
  * @property {string} [warning] A side effect of saving, which the user must accept.
  * @property {boolean} [saving]
@@ -67,6 +71,7 @@ export function openDraft(titleOf, toFields, original) {
     original,
     baseline: toFields(original),
     fields: toFields(original),
+    choices: new Map(),
   };
   drafts.set(url, draft);
   return draft;
@@ -93,14 +98,6 @@ export function discardDrafts() {
   return true;
 }
 
-/**
- * @param {unknown} left
- * @param {unknown} right
- */
-export function isEqual(left, right) {
-  return left === right || JSON.stringify(left) === JSON.stringify(right);
-}
-
 /** @param {AnyDraft} draft */
 export function isModified(draft) {
   return Object.keys(editsOf(draft)).length > 0;
@@ -117,32 +114,13 @@ export function editsOf({ baseline, fields }) {
 }
 
 /**
- * Makes a draft replace `stored`. The fields, rows and lines that were not edited follow it.
+ * Makes a draft replace `stored`.
  * @param {AnyDraft} draft
  * @param {unknown} stored
  */
 export function rebase(draft, stored) {
-  if (stored && draft.original) {
-    const fields = draft.toFields(stored);
-    for (const [name, value] of Object.entries(editsOf(draft))) {
-      fields[name] = mergeField(draft.baseline[name], value, fields[name]);
-    }
-    draft.fields = fields;
-  }
   Object.assign(draft, { original: stored, baseline: draft.toFields(stored), conflict: undefined, sent: undefined });
-}
-
-/** @param {unknown[]} versions The baseline, the edit, and what is stored now. */
-function mergeField(...versions) {
-  if (versions.every((version) => typeof version === 'string')) {
-    const [base, mine, theirs] = versions.map(splitLines);
-    return keepLineEnds(versions[2], mergeLines(base, mine, theirs).join('\n'));
-  }
-  if (versions.every(Array.isArray)) {
-    const [base, mine, theirs] = versions.map((rows) => rows.map((row) => JSON.stringify(row)));
-    return mergeLines(base, mine, theirs).map((row) => JSON.parse(row));
-  }
-  return versions[1];
+  draft.choices.clear();
 }
 
 /**

@@ -2,12 +2,12 @@
 
 import { shortNodeName } from './store.js';
 
-/** @import { CatalogNode, InstanceAddress, Server } from './api/types.js' */
+/** @import { CatalogNode, Check, InstanceAddress, Server } from './api/types.js' */
 
 /** The name of the check that fails with a node's agent. */
 export const AGENT_CHECK = 'Serf Health Status';
 
-const MAX_LISTED_NAMES = 10;
+const MAX_LISTED_NAMES = 1000;
 const MAX_EXCERPT_LENGTH = 120;
 /** The stream truncates an output at the last character that fits into 200 bytes. */
 const MAYBE_TRUNCATED_BYTES = 196;
@@ -21,7 +21,7 @@ export function pluralize(count, singular, plural = `${singular}s`) {
 }
 
 /**
- * The first few names, and the number of the others.
+ * The first names, and the number of the others.
  * @param {string[]} names
  */
 export function listNames(names) {
@@ -103,6 +103,23 @@ export function formatDuration(seconds) {
 export function formatClockTime(time) {
   const date = new Date(time);
   return date.toDateString() === new Date().toDateString() ? date.toLocaleTimeString() : date.toLocaleString();
+}
+
+/**
+ * The reason for maintenance, and the end of a drain in the reader's time.
+ * @param {Pick<Check, 'Notes' | 'Output'>} check
+ */
+export function describeMaintenance({ Notes: reason, Output: end }) {
+  const localEnd = end?.replace(/\d{4}-\d\d-\d\dT[\d:]+Z/, (time) => formatClockTime(time));
+  return localEnd ? `${localEnd} (${reason})` : reason;
+}
+
+/**
+ * An output without the request that it begins with, which is long and says nothing about the failure.
+ * @param {string} output
+ */
+export function withoutRequest(output) {
+  return output.replace(/^(HTTP [A-Z]+ \S+|[A-Z][a-z]+ "\S+"|dial (tcp|udp) \S+): (?=\S)/, '');
 }
 
 /**

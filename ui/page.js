@@ -56,7 +56,10 @@ function currentView() {
   if (path === undefined) {
     return html('h1', 'Page not found');
   }
-  const [view = '', name, ...rest] = currentPath().split('/').filter(Boolean).map(decodeURIComponent);
+  const [view = '', name, ...rest] = currentPath()
+    .split('/')
+    .filter(Boolean)
+    .map((segment) => decodePath(segment) ?? '');
   const cause = outage();
   if (cause === 'datacenter') {
     return unreachableView();

@@ -56,12 +56,17 @@ export function parseDatacenter(text) {
   return name;
 }
 
+/** @param {string} text */
+export function isAllDatacenters(text) {
+  return ALL_DATACENTERS.some((word) => isBlank(text, word));
+}
+
 /**
  * Returns no names for all datacenters.
  * @param {string} text
  */
 export function parseDatacenters(text) {
-  return ALL_DATACENTERS.some((word) => isBlank(text, word)) ? [] : splitNames(text).map(parseDatacenter);
+  return isAllDatacenters(text) ? [] : splitNames(text).map(parseDatacenter);
 }
 
 /**

@@ -37,7 +37,9 @@ export function withQuery(url, query) {
  * @param {string[]} segments
  */
 export function pageUrl(...segments) {
-  return withQuery(BASE_PATH + segments.map(encodeURIComponent).join('/'), datacenterQuery);
+  // A browser would resolve the segments `.` and `..`, so they get a semicolon, which is escaped in all names.
+  const escaped = segments.map((segment) => encodeURIComponent(segment).replace(/^\.\.?$/, '$&;'));
+  return withQuery(BASE_PATH + escaped.join('/'), datacenterQuery);
 }
 
 /** @param {{Service: string, Node: string, ID: string}} instance */
@@ -47,9 +49,7 @@ export function instanceUrl(instance) {
 
 /** @param {string} key */
 export function keyUrl(key) {
-  const escaped = pageUrl('keys', key);
-  // A browser would resolve the segments `.` and `..`, so such a key keeps its slashes escaped.
-  return /(^|\/)\.\.?(\/|$)/.test(key) ? escaped : escaped.replaceAll('%2F', '/');
+  return pageUrl('keys', ...key.split('/'));
 }
 
 /** Returns the path below `BASE_PATH`, still percent-encoded. */
@@ -63,7 +63,7 @@ export function currentPath() {
  */
 export function decodePath(path) {
   try {
-    return decodeURIComponent(path);
+    return decodeURIComponent(path.replace(/(?<=(^|\/)\.\.?);(?=\/|$)/g, ''));
   } catch {
     return undefined;
   }

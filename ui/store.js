@@ -101,14 +101,19 @@ export function allInstances() {
   return isCurrent() ? instances : instances.map((instance) => ({ ...instance, Status: 'unknown' }));
 }
 
-/** @param {string} service */
+/** @param {string} service Its case is ignored, as by the servers. */
 export function instancesOf(service) {
-  return allInstances().filter((instance) => instance.Service === service);
+  return allInstances().filter((instance) => instance.Service.toLowerCase() === service.toLowerCase());
 }
 
 /** @param {string} name */
 export function instancesOn(name) {
   return allInstances().filter((instance) => instance.Node === name);
+}
+
+/** @param {string} name A trouble of the cluster also has a node, but that has only found it. */
+export function troublesOn(name) {
+  return store.troubles.filter((trouble) => trouble.Node === name && trouble.Kind !== 'cluster');
 }
 
 /** @param {string} name */

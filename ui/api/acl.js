@@ -15,6 +15,9 @@ export const PLURALS = { token: 'tokens', policy: 'policies', role: 'roles' };
 
 /** The anonymous token and the built-in policies have IDs with this prefix. */
 const RESERVED_ID_PREFIX = '00000000-0000-0000-0000-0000000000';
+const SELF_URL = '/v1/acl/token/self';
+/** As in Consul, the error for an invalid rule prints it as a value of Go. */
+const GO_RULE = /&acl\.\w+\{\w+:(".*"), Policy:(".*?")\}/;
 
 /** @param {AclObject} object */
 export function idOf(object) {
@@ -41,7 +44,7 @@ function endpoint(kind, id) {
 
 /** @returns {Cached<AclObject>} */
 export function queryOwnToken() {
-  return cachedQuery('/v1/acl/token/self');
+  return cachedQuery(SELF_URL);
 }
 
 /** Deletes this tab's token, which must be that of a login. */
@@ -81,18 +84,32 @@ export function queryTemplateNames() {
  * @param {string} id
  * @returns {Promise<ApiResponse<AclObject>>}
  */
-export function fetchAclObject(kind, id) {
-  return request('GET', endpoint(kind, id));
+export async function fetchAclObject(kind, id) {
+  /** @type {ApiResponse<AclObject>} */
+  const response = await request('GET', endpoint(kind, id));
+  // The API denies the read of a token that does not exist, in the same words as a read with such a token.
+  const isAbsent =
+    response.status === 403 && /ACL not found/.test(response.text) && (await request('GET', SELF_URL)).ok;
+  return isAbsent ? { ...response, status: 404 } : response;
+}
+
+/** A random UUID. `crypto.randomUUID` needs HTTPS. */
+export function randomId() {
+  const digits = Array.from(crypto.getRandomValues(new Uint8Array(32)), (byte) => (byte % 16).toString(16));
+  return digits.join('').replace(/(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-');
 }
 
 /**
- * Creates the object if it has no ID, and otherwise replaces all of it.
+ * Creates the object if it was never stored, and otherwise replaces all of it.
  * @param {AclKind} kind
  * @param {AclObject} object
  * @returns {Promise<ApiResponse<AclObject>>}
  */
-export function saveAclObject(kind, object) {
-  return request('PUT', endpoint(kind, idOf(object)), JSON.stringify({ ...object, SecretID: undefined }));
+export async function saveAclObject(kind, object) {
+  const url = endpoint(kind, object.ModifyIndex ? idOf(object) : '');
+  /** @type {ApiResponse<AclObject>} */
+  const response = await request('PUT', url, JSON.stringify({ ...object, SecretID: undefined }));
+  return { ...response, text: response.text.replace(GO_RULE, 'the rule for $1 has the policy $2') };
 }
 
 /**

@@ -55,6 +55,11 @@ export function withCallerTrouble(instance, trouble) {
   if (instance.Status !== 'passing') {
     return { ...instance, callerCheck };
   }
-  // The history is that of its passing checks.
-  return { ...instance, callerCheck, Check: callerCheck, Status: trouble.Status, Since: trouble.Since, History: [] };
+  const { Status: status, Since: since } = trouble;
+  const periods = [
+    ...(instance.History ?? [{ Time: instance.Since, Status: instance.Status }]),
+    { Time: since, Status: status },
+  ];
+  const history = periods.flatMap(({ Time, Status }) => (Time ? [{ Time, Status }] : []));
+  return { ...instance, callerCheck, Check: callerCheck, Status: status, Since: since, History: history };
 }

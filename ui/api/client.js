@@ -26,7 +26,8 @@ const TIMEOUT_MS = 60_000;
 export async function fetchWithToken(url, options) {
   const headers = new Headers(options.headers);
   if (aclToken) {
-    headers.set('X-Consul-Token', aclToken);
+    // No secret has other characters, and `fetch` would throw as it does without a connection.
+    headers.set('X-Consul-Token', aclToken.replace(/[^ -~]/g, '?'));
   }
   return fetch(url.startsWith(DATACENTERS_URL) ? url : withQuery(url, datacenterQuery), { ...options, headers });
 }
@@ -40,6 +41,9 @@ export async function fetchWithToken(url, options) {
  * @returns {Promise<ApiResponse<T>>}
  */
 export async function request(method, url, body) {
+  if (/\/\.\.?(\/|$)/.test(url.split('?')[0])) {
+    return { ok: false, status: 400, text: 'A browser cannot send the names “.” and “..”. Use the command line.' };
+  }
   try {
     const response = await fetchWithToken(url, { method, body, signal: AbortSignal.timeout(TIMEOUT_MS) });
     const { ok, status, headers } = response;

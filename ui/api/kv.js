@@ -2,10 +2,10 @@
 
 import { store } from '../store.js';
 import { request, serializeJson } from './client.js';
-import { cachedResponse, forgetQuery, periodicVersion } from './queries.js';
+import { cachedQuery, cachedResponse, forgetQuery, periodicVersion } from './queries.js';
 
 /** @import { ApiResponse } from './client.js' */
-/** @import { KeyEntry, TransactionResult } from './types.js' */
+/** @import { KeyEntry, Lock, TransactionResult } from './types.js' */
 
 /**
  * @typedef {object} Operation
@@ -50,7 +50,8 @@ export function encodeText(text) {
 
 /** @param {string} key */
 function endpoint(key) {
-  return `/v1/kv/${encodeURIComponent(key)}`;
+  // A browser would resolve `.` and `..`. The agent drops a leading slash.
+  return `/v1/kv/${encodeURIComponent(key.replace(/^(?=\.\.?$)/, '/'))}`;
 }
 
 /** @param {string} path A key or a folder. */
@@ -90,6 +91,25 @@ export function queryNamesBelow(folder) {
  */
 export function queryEntry(key) {
   return cachedResponse(endpoint(key), versionBelow(key));
+}
+
+/** @param {string} prefix */
+function locksEndpoint(prefix) {
+  return `/v1/internal/ui/locks/${encodeURIComponent(prefix)}`;
+}
+
+/**
+ * The locks on the keys below a folder. The servers read all those keys, so the writes of others do not refresh it.
+ * @param {string} folder
+ * @returns {Lock[]}
+ */
+export function queryLocks(folder) {
+  return cachedQuery(locksEndpoint(folder), periodicVersion()) ?? [];
+}
+
+/** @returns {Promise<ApiResponse<Lock[]>>} */
+export function fetchLocks() {
+  return request('GET', locksEndpoint(''));
 }
 
 /** @param {string} key */
@@ -142,11 +162,17 @@ function fitsTransaction(operations) {
   );
 }
 
+/** @param {Operation} operation */
+function describeRace({ Key: key }) {
+  return `Another client has changed ${key} meanwhile, so it was left as it is.`;
+}
+
 /** @param {Operation[]} operations */
 async function transact(operations) {
   /** @type {ApiResponse<TransactionResult>} */
   const response = await request('PUT', '/v1/txn', serializeJson(operations.map((operation) => ({ KV: operation }))));
-  return { ...response, text: response.json?.Errors?.[0].What || response.text };
+  const text = response.json?.Errors?.[0].What || response.text;
+  return { ...response, text: /index is stale/.test(text) ? describeRace(operations[0]) : text };
 }
 
 /**
@@ -160,7 +186,7 @@ export async function applyOperation(operation) {
   }
   const url = `${endpoint(operation.Key)}?cas=${operation.Index}&flags=${operation.Flags ?? 0}`;
   const { ok, text } = await request('PUT', url, decodeBytes(operation.Value));
-  return text.startsWith('false') ? { ok: false, text: 'The key was changed concurrently.' } : { ok, text };
+  return text.startsWith('false') ? { ok: false, text: describeRace(operation) } : { ok, text };
 }
 
 /**

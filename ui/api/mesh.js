@@ -1,7 +1,7 @@
 // Intentions, discovery chains, and what API gateways publish.
 
 import { request } from './client.js';
-import { cachedQuery } from './queries.js';
+import { cachedQuery, cachedResponse } from './queries.js';
 
 /** @import { ApiResponse } from './client.js' */
 /** @import { Cached } from './queries.js' */
@@ -20,12 +20,31 @@ function fetchIntentions() {
 }
 
 /**
+ * Whether the intention's destination is this one. The servers ignore its case, but not that of a source.
+ * @param {Intention} intention
+ * @param {string} destination
+ */
+export function hasDestination(intention, destination) {
+  return intention.DestinationName.toLowerCase() === destination.toLowerCase();
+}
+
+/**
+ * What decides about connections to a service that no intention matches.
+ * @param {string} destination
+ * @returns `allow` or `deny`, once it is known.
+ */
+export function queryDefaultPolicy(destination) {
+  const response = cachedResponse(`${LIST_URL}/match?${new URLSearchParams({ by: 'destination', name: destination })}`);
+  return response?.headers?.get('x-lictor-default-intention-policy');
+}
+
+/**
  * @param {Intention[]} intentions
  * @param {string} source
  * @param {string} destination
  */
 export function findIntention(intentions, source, destination) {
-  return intentions.find((one) => !one.SourcePeer && one.SourceName === source && one.DestinationName === destination);
+  return intentions.find((one) => !one.SourcePeer && one.SourceName === source && hasDestination(one, destination));
 }
 
 /**
@@ -51,21 +70,20 @@ export async function fetchIntention({ SourceName: source, DestinationName: dest
 }
 
 /**
- * The intentions with an ID that have the same destination. A write by names erases their IDs and metadata.
+ * Whether other intentions have the same destination. They share its JWT requirement and, without an ID, its metadata.
  * @param {Intention} intention
- * @returns `undefined` if they cannot be read.
  */
-export async function fetchSiblingsWithIds(intention) {
-  const { json: intentions } = await fetchIntentions();
-  return intentions?.filter((other) => other.ID && other.DestinationName === intention.DestinationName);
+export async function hasSiblings(intention) {
+  const { json: intentions = [] } = await fetchIntentions();
+  return intentions.some((other) => hasDestination(other, intention.DestinationName));
 }
 
 /**
- * Whether it can be saved by ID, which takes no permissions, and adds no ID to a stored intention.
+ * Whether it is saved with an ID and its own metadata. That takes no permissions.
  * @param {Intention} intention
  */
-export function canSaveById({ ID: id, Permissions: permissions, CreateIndex: isStored }) {
-  return !permissions?.length && Boolean(id || !isStored);
+export function isSavedById({ ID: id, Meta: meta, Permissions: permissions, CreateIndex: isStored }) {
+  return !permissions?.length && Boolean(id || (meta && !isStored));
 }
 
 /**
@@ -78,14 +96,12 @@ export async function saveIntention(intention) {
 }
 
 /** @param {Intention} intention Without `JWT`, which belongs to its config entry. */
-async function writeIntention(intention) {
-  if (canSaveById(intention) && intention.ID) {
-    return request('PUT', `${LIST_URL}/${intention.ID}`, JSON.stringify(intention));
+function writeIntention(intention) {
+  if (!isSavedById(intention)) {
+    return request('PUT', exactUrl(intention), JSON.stringify({ ...intention, Meta: undefined }));
   }
-  if (canSaveById(intention) && (await fetchSiblingsWithIds(intention))?.length !== 0) {
-    return request('POST', LIST_URL, JSON.stringify(intention));
-  }
-  return request('PUT', exactUrl(intention), JSON.stringify(intention));
+  const body = JSON.stringify(intention);
+  return intention.ID ? request('PUT', `${LIST_URL}/${intention.ID}`, body) : request('POST', LIST_URL, body);
 }
 
 /** @param {Intention} intention */

@@ -251,6 +251,7 @@
  * @property {string} Node
  * @property {string} TTL
  * @property {string} Behavior
+ * @property {number} LockDelay In nanoseconds.
  * @property {string[] | null} NodeChecks
  * @property {{ID: string}[] | null} ServiceChecks
  */
@@ -264,6 +265,8 @@
  * @property {number} ModifyIndex
  * @property {string} [Session] The session that holds the lock.
  */
+
+/** @typedef {{Key: string, Session: string}} Lock */
 
 /**
  * @typedef {object} TransactionResult
@@ -366,6 +369,7 @@
  * @property {HttpPermission[]} [Permissions]
  * @property {JwtRequirement} [JWT]
  * @property {string} [Description]
+ * @property {Record<string, string>} [Meta] Its own if it has an ID, and otherwise that of its config entry.
  * @property {number} [Precedence]
  * @property {number} [CreateIndex] Absent until it is stored.
  */

@@ -3,10 +3,10 @@
 import { isCallerCheck } from '../api/callers.js';
 import { isMaintenanceCheck } from '../api/maintenance.js';
 import { html } from '../dom.js';
-import { AGENT_CHECK, checkTitle, compareNames, excerpt } from '../format.js';
+import { AGENT_CHECK, checkTitle, compareNames, describeMaintenance, excerpt, withoutRequest } from '../format.js';
 import { knownStatus } from '../store.js';
 import { copyButton } from './controls.js';
-import { mutedParagraph, mutedText, outputBlock, propertyList } from './elements.js';
+import { mutedParagraph, outputBlock, propertyList } from './elements.js';
 import { compareStatus, hasFailedAgent, statusBadge, statusIcon } from './status.js';
 
 /** @import { Check } from '../api/types.js' */
@@ -61,8 +61,12 @@ function checkCard(check) {
 export function failingChecks(checks, shownOutputs) {
   const failing = rankChecks(checks).filter((check) => check.Status !== 'passing');
   return failing.map((check, index) => {
-    const output = excerpt(check.Status === 'maintenance' ? check.Notes : check.Output);
+    const output = excerpt(check.Status === 'maintenance' ? describeMaintenance(check) : check.Output);
     const isNews = output !== '' && check.Name !== AGENT_CHECK && !shownOutputs.has(output);
-    return [index > 0 && '; ', checkTitle(check.Name, check.Status), isNews && mutedText(': ', output)];
+    return [
+      index > 0 && '; ',
+      checkTitle(check.Name, check.Status),
+      isNews && html('span.quiet', { title: check.Output }, ': ', withoutRequest(output)),
+    ];
   });
 }

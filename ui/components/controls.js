@@ -2,16 +2,16 @@
 
 import { invalidateQueries } from '../api/queries.js';
 import { TOKEN_EVENT } from '../api/token.js';
+import { isEqual } from '../diff.js';
 import { html, inputValue, patch } from '../dom.js';
-import { isEqual } from '../drafts.js';
 import { compareNames, excerpt } from '../format.js';
-import { navigate, queryParameter, renderImmediately, urlWithParameter } from '../router.js';
+import { RENDER_EVENT, navigate, queryParameter, renderImmediately, urlWithParameter } from '../router.js';
 
 /** @import { ApiResponse } from '../api/client.js' */
 /** @import { Permission } from '../api/permissions.js' */
 /** @import { Attributes, Content } from '../dom.js' */
 
-/** @typedef {{confirmation: string, effects?: Content[], action: () => unknown}} Confirmation */
+/** @typedef {{confirmation: string, dismissal?: string, effects?: Content[], action: () => unknown}} Confirmation */
 /** @typedef {Confirmation | {error: string}} Plan */
 
 const TOAST_MS = 4000;
@@ -21,6 +21,8 @@ const CONFIRMATION_MS = 8000;
 const READING_MS = 30_000;
 
 let toastTimer = 0;
+/** The path of the view whose write the toast offers to undo. */
+let undoPath = '';
 /** @type {Confirmation & {buttonId: string, deadline: number} | undefined} */
 let pending;
 
@@ -28,6 +30,13 @@ let pending;
 addEventListener(TOKEN_EVENT, () => {
   pending = undefined;
   hideToast();
+});
+
+// In another view, Undo would seem to be about what that shows.
+addEventListener(RENDER_EVENT, () => {
+  if (undoPath && undoPath !== location.pathname) {
+    hideToast();
+  }
 });
 
 /**
@@ -106,6 +115,7 @@ export function showToast(message, undo) {
     undo?.();
   };
   patch('said', message, undo && button('Undo', click));
+  undoPath = undo ? location.pathname : '';
   clearTimeout(toastTimer);
   toastTimer = setTimeout(hideToast, undo ? UNDO_MS : TOAST_MS);
 }
@@ -115,11 +125,13 @@ export function showToast(message, undo) {
  * @param {string} message
  */
 export function showError(message) {
+  undoPath = '';
   clearTimeout(toastTimer);
   patch('said', message, button('Close', hideToast));
 }
 
-function hideToast() {
+export function hideToast() {
+  undoPath = '';
   patch('said');
 }
 
@@ -222,10 +234,15 @@ export function planButton(permission, { label, plan, subject = '' }) {
     }
     renderImmediately();
   };
+  const dismiss = () => {
+    pending = undefined;
+    renderImmediately();
+  };
   const effects = shown?.effects?.filter(Boolean).map((effect) => html('p', effect)) ?? [];
   return [
+    effects.length > 0 && html('div.note.effects', { role: 'alert', tabindex: 0 }, effects),
     writeButton(permission, shown?.confirmation ?? label, { class: shown && 'danger', click }),
-    effects.length > 0 && html('div.note.effects', { role: 'alert' }, effects),
+    shown && button(shown.dismissal ?? 'Cancel', dismiss),
   ];
 }
 

@@ -5,15 +5,17 @@ import { diffLines, keepLineEnds, splitLines } from '../diff.js';
 import { html, inputValue } from '../dom.js';
 import { closeDraft, currentDraft, editsOf, isModified, otherDrafts, rebase, reconcile } from '../drafts.js';
 import { capitalize } from '../format.js';
+import { mergeFields } from '../merge.js';
 import { InputError } from '../parse.js';
 import { navigate, renderImmediately, scheduleRender } from '../router.js';
 import { actionBar, button, confirmButton, inputField, showToast, writeButton } from './controls.js';
-import { overflowNote, textLink } from './elements.js';
+import { shortList, textLink } from './elements.js';
 
 /** @import { ApiResponse } from '../api/client.js' */
 /** @import { Permission } from '../api/permissions.js' */
 /** @import { Attributes, Content } from '../dom.js' */
 /** @import { AnyDraft, Draft } from '../drafts.js' */
+/** @import { Choice, Conflict, Merger } from '../merge.js' */
 
 /**
  * How one kind of object is saved.
@@ -21,6 +23,8 @@ import { overflowNote, textLink } from './elements.js';
  * @typedef {object} Editor
  * @property {string} noun
  * @property {string} [savedMessage] By default, it names the noun.
+ * @property {Record<string, Merger<any>>} [mergers] For the fields that are texts or sets.
+ * @property {(item: any) => string} [describeItem] A row of a list, to show a conflict.
  * @property {string} cancelUrl
  * @property {(draft: Draft<Stored, Fields>) => Stored} toStored The original with the edits. May throw `InputError`.
  * @property {(object: Stored) => Promise<ApiResponse<Stored>>} read From the leader; status 404 if there is none.
@@ -28,13 +32,15 @@ import { overflowNote, textLink } from './elements.js';
  * @property {(object: Stored) => Promise<ApiResponse<Stored>>} write
  * @property {(object: Stored) => string} urlOf The view that follows a save.
  * @property {(saved: Stored, original: Stored | undefined) => unknown} [undo]
- * @property {(fields: Fields) => Record<string, string>} describe The fields as text, to show a conflict.
+ * @property {(fields: Fields) => Record<string, string>} describe The fields as text, to show changes.
  */
 
 const ALWAYS = { allowed: true, reason: '' };
 const MAX_DIFF_LINES = 200;
 const MIN_ROWS = 10;
 const MAX_ROWS = 28;
+/** @type {Record<Choice, string>} */
+const CHOICES = { mine: 'Mine', theirs: 'Theirs', both: 'Both' };
 
 /**
  * @template Stored, Fields
@@ -71,7 +77,7 @@ export function editorForm(editor, draft, { permission, fields, actions }) {
     'form.editor',
     { id: draft.url, submit, keydown, beforeinput },
     html('div', fields),
-    conflictNote(editor, draft),
+    draft.conflict ? conflictNote(editor, draft, draft.conflict.stored) : preview(editor, draft),
     draft.error && html('p.note.error', { role: 'alert' }, draft.error),
     draft.warning &&
       html('p.note', { role: 'alert' }, draft.warning, ' ', writeButton(permission, 'Save anyway', { click: accept })),
@@ -82,7 +88,12 @@ export function editorForm(editor, draft, { permission, fields, actions }) {
         class: 'main',
       }),
       isModified(draft)
-        ? confirmButton(ALWAYS, { label: 'Cancel', confirmation: 'Yes, discard my edit', action: cancel })
+        ? confirmButton(ALWAYS, {
+            label: 'Cancel',
+            confirmation: 'Yes, discard my edit',
+            dismissal: 'Keep editing',
+            action: cancel,
+          })
         : button('Cancel', cancel),
       actions,
     ),
@@ -175,50 +186,124 @@ export function isKnown(response) {
 function finish(draft, url, message, undo) {
   const isShown = draft === currentDraft();
   closeDraft(draft);
-  showToast(message, undo);
   if (isShown) {
     navigate(url, { replace: true });
   }
+  showToast(message, undo);
+}
+
+/**
+ * What Save will write, as its difference from what is stored.
+ * @template Stored, Fields
+ * @param {Editor<Stored, Fields>} editor
+ * @param {Draft<Stored, Fields>} draft
+ */
+function preview({ describe }, { baseline, fields }) {
+  const changes = differences('edit', describe(baseline), describe(fields));
+  return changes.length > 0 && html('div.preview', html('h2', 'Save will write'), changes);
 }
 
 /**
  * @template Stored, Fields
  * @param {Editor<Stored, Fields>} editor
  * @param {Draft<Stored, Fields>} draft
+ * @param {Stored | undefined} stored
  */
-function conflictNote({ noun, describe }, draft) {
-  if (!draft.conflict) {
-    return null;
-  }
-  const { stored } = draft.conflict;
-  const [baseline, fields] = [draft.baseline, draft.toFields(stored)].map(describe);
-  const changes = Object.entries(stored ? editsOf({ baseline, fields }) : {});
+function conflictNote(editor, draft, stored) {
+  const { noun, describe } = editor;
+  const { original, baseline } = draft;
+  const theirs = draft.toFields(stored);
+  /** @type {Content[]} */
+  const questions = [];
+  /** @param {Conflict} conflict */
+  const choose = (conflict) => {
+    const key = JSON.stringify(conflict);
+    const choice = draft.choices.get(key) ?? 'mine';
+    questions.push(question(editor, conflict, choice, (chosen) => draft.choices.set(key, chosen)));
+    return choice;
+  };
+  const versions = /** @type {Record<string, unknown>[]} */ ([baseline, draft.fields, theirs]);
+  const merged = stored && original ? mergeFields(versions, choose, '', editor.mergers) : draft.fields;
+
   const keep = () => {
+    Object.assign(draft, { fields: structuredClone(merged), deleted: stored ? undefined : original });
     rebase(draft, stored);
     scheduleRender();
   };
+  const event = original
+    ? `Another client has ${stored ? 'changed' : 'deleted'} this ${noun}.`
+    : `This ${noun} exists.`;
   return html(
     'div.note',
-    { role: 'alert' },
-    draft.original ? `Another client has ${stored ? 'changed' : 'deleted'} this ${noun}.` : `This ${noun} exists.`,
-    ' Your edit is not saved.',
-    changes.map(([name, text]) => [html('p.reason', `${name}, as stored now:`), textDiff(baseline[name], text ?? '')]),
-    html('p', button('Keep my edit', keep)),
+    html('p', { role: 'alert' }, event, isModified(draft) && ' Your edit is not saved.'),
+    stored && differences('conflict', describe(baseline), describe(theirs)),
+    html('div', questions),
+    html('p', button(isModified(draft) || !stored ? 'Keep my edit' : 'Show what is stored', keep)),
   );
 }
 
 /**
- * @param {string} before
- * @param {string} after
+ * @template Stored, Fields
+ * @param {Editor<Stored, Fields>} editor
+ * @param {Conflict} conflict
+ * @param {Choice} selected
+ * @param {(choice: Choice) => unknown} select
  */
-export function textDiff(before, after) {
-  const [left, right] = [before, after].map((text) => (text ? splitLines(text) : []));
-  const lines = diffLines(left, right).flatMap(({ removed, added }) => [
-    ...removed.map((line) => ['del', `− ${line}`]),
-    ...added.map((line) => ['ins', `+ ${line}`]),
-  ]);
-  const shown = lines.slice(0, MAX_DIFF_LINES).map(([tag, line]) => html(tag, line));
-  return html('div.diff', shown, overflowNote(lines, MAX_DIFF_LINES));
+function question({ describeItem = JSON.stringify }, { place, mine, theirs, canJoin }, selected, select) {
+  /** @param {unknown[]} items */
+  const textOf = (items) => items.map((item) => (typeof item === 'string' ? item : describeItem(item))).join('\n');
+  const texts = { mine: textOf(mine), theirs: textOf(theirs), both: 'theirs, and then mine' };
+  /** @type {Choice[]} */
+  const choices = canJoin ? ['mine', 'theirs', 'both'] : ['mine', 'theirs'];
+  const options = choices.map((choice) =>
+    html(
+      'div.option',
+      rowButton(CHOICES[choice], () => select(choice), { 'aria-pressed': String(choice === selected) }),
+      html('pre', texts[choice] || '(nothing)'),
+    ),
+  );
+  return html('fieldset.question', html('legend', `You both have changed this: ${place}`), options);
+}
+
+/**
+ * The lines that differ, for each field that has some.
+ * @param {string} name Tells the differences in one view apart.
+ * @param {Record<string, string>} baseline
+ * @param {Record<string, string>} fields
+ */
+function differences(name, baseline, fields) {
+  return Object.entries(editsOf({ baseline, fields })).map(([label, text]) => {
+    const [before, after] = [baseline[label], text].map((version) => (version ? splitLines(version) : []));
+    const lines = diffLines(before, after).flatMap(({ start, removed, added }) => [
+      // Rules and settings repeat their lines, so an indented one needs the head of its block.
+      ...contextOf(before, start, removed[0] ?? added[0]).map((line) => ['span', `  ${line}`]),
+      ...removed.map((line) => ['del', `− ${line}`]),
+      ...added.map((line) => ['ins', `+ ${line}`]),
+    ]);
+    const { shown, more } = shortList(`${name} ${label}`, lines, MAX_DIFF_LINES);
+    return html(
+      'div.diff',
+      html('p.reason', label),
+      shown.map(([tag, line]) => html(tag, line)),
+      more,
+    );
+  });
+}
+
+/**
+ * The nearest line before `position` that is indented less than `line`, if there is one.
+ * @param {string[]} lines
+ * @param {number} position
+ * @param {string} line
+ */
+function contextOf(lines, position, line) {
+  const indentation = line.search(/\S/);
+  for (let index = position - 1; indentation > 0 && index >= 0; index--) {
+    if (/\S/.test(lines[index].slice(0, indentation))) {
+      return [lines[index]];
+    }
+  }
+  return [];
 }
 
 /** Links to what is unsaved in other views. */

@@ -2,13 +2,18 @@
 
 import { html } from '../dom.js';
 import { formatDuration } from '../format.js';
-import { pageUrl, queryParameter, withQuery } from '../router.js';
+import { pageUrl, queryParameter, renderImmediately, withQuery } from '../router.js';
 import { agent, datacenterQuery, outage, secondsSince, shortNodeName, store } from '../store.js';
 
 /** @import { Content } from '../dom.js' */
 
 const FILTER_PARAMETERS = ['q', 'tag', 'state', 'version', 'group', 'kind', 'source', 'uses'];
 const HIGHLIGHT_SECONDS = 3;
+/** How many further items one click shows. */
+const EXTENSION = 500;
+
+/** @type {Map<string, number>} How many items beyond its limit each opened list shows. */
+const extensions = new Map();
 
 /** @param {Content[]} content */
 export function mutedText(...content) {
@@ -96,12 +101,21 @@ export function outputBlock(text) {
 }
 
 /**
- * Reports how many items a truncated list omits, if any.
- * @param {unknown[]} items
+ * The first items of a list, and a button that shows the others, if there are any.
+ * @template T
+ * @param {string} name Tells the lists of one view apart.
+ * @param {T[]} items
  * @param {number} limit
  */
-export function overflowNote(items, limit) {
-  return items.length > limit && mutedParagraph(`and ${items.length - limit} more`);
+export function shortList(name, items, limit) {
+  const key = `${location.pathname} ${name}`;
+  const shown = items.slice(0, limit + (extensions.get(key) ?? 0));
+  const click = () => {
+    extensions.set(key, shown.length - limit + EXTENSION);
+    renderImmediately();
+  };
+  const others = items.length - shown.length;
+  return { shown, more: others > 0 && html('button.more', { type: 'button', click }, `and ${others} more`) };
 }
 
 /**

@@ -1,8 +1,8 @@
 // What a token or role grants: policies, roles, service and node identities, and templated policies.
 
 import { queryAclObjects, queryTemplateNames } from '../api/acl.js';
+import { isEqual } from '../diff.js';
 import { html } from '../dom.js';
-import { isEqual } from '../drafts.js';
 import { parseDatacenter, parseDatacenters, parseName } from '../parse.js';
 import { pageUrl, renderImmediately } from '../router.js';
 import { datacenter as shownDatacenter } from '../store.js';
@@ -115,7 +115,8 @@ export function toGrantRows(object) {
 
 /** @param {GrantRow[]} rows */
 export function describeGrantRows(rows) {
-  return rows.map((row) => `${typeOf(row).label} ${row.values.join(' ')}`).join('\n');
+  const lines = rows.filter(isFilled).map((row) => `${typeOf(row).label} ${row.values.join(' ')}`.trim());
+  return [...new Set(lines)].sort().join('\n');
 }
 
 /**
@@ -129,9 +130,14 @@ export function fromGrantRows(rows, original) {
   const toGrant = (row) =>
     original[row.field]?.find((grant) => isEqual(toRow(typeOf(row), grant), row)) ??
     typeOf(row).fromValues(row.values.map((value) => value.trim()));
-  const filled = rows.filter((row) => row.values.some((value) => value.trim()));
+  const filled = rows.filter(isFilled);
   const groups = Map.groupBy(filled, (row) => row.field);
   return Object.fromEntries(GRANT_TYPES.map(({ field }) => [field, groups.get(field)?.map(toGrant)]));
+}
+
+/** @param {GrantRow} row */
+function isFilled(row) {
+  return row.values.some((value) => value.trim());
 }
 
 /** @param {GrantRow} row */

@@ -73,14 +73,13 @@ export function healthOf(service) {
  * @returns {Service[]}
  */
 export function allServices() {
-  const groups = Map.groupBy(allInstances(), (instance) => instance.Service);
-  const registered = new Set(Array.from(groups.keys(), (name) => name.toLowerCase()));
-  for (const { Service: name } of store.troubles) {
-    if (name && !registered.has(name.toLowerCase())) {
-      groups.set(name, []);
-    }
-  }
-  const services = Array.from(groups, ([name, instances]) => {
+  // The servers ignore the case of names.
+  const groups = Map.groupBy(allInstances(), (instance) => instance.Service.toLowerCase());
+  const named = new Map(store.troubles.map(({ Service: name = '' }) => [name.toLowerCase(), name]));
+  const keys = new Set([...groups.keys(), ...named.keys()].filter(Boolean));
+  const services = Array.from(keys, (key) => {
+    const instances = groups.get(key) ?? [];
+    const name = instances.at(0)?.Service ?? named.get(key) ?? key;
     const owner = ownerOf(name, instances);
     return { name, instances, health: healthOf(owner), isProxy: owner !== name };
   });

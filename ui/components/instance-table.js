@@ -4,7 +4,7 @@ import { html } from '../dom.js';
 import { excerpt, formatAddress, pluralize } from '../format.js';
 import { omitMiddle, shortener } from '../names.js';
 import { instanceUrl, urlWithParameter } from '../router.js';
-import { hasSelectedTag, searchIn } from '../search.js';
+import { hasSelectedTag, searchCatalog } from '../search.js';
 import { failingChecks } from './checks.js';
 import { copyButton, filterChip, searchField } from './controls.js';
 import { elapsedTime, nodeName, rowLink } from './elements.js';
@@ -29,7 +29,7 @@ export function instanceTable(instances, field, troubles) {
   const tagCounts = countTags(instances);
   const byName = byText((/** @type {Instance} */ instance) => `${instance[field]} ${instance.ID}`);
   const tagged = instances.filter(hasSelectedTag).sort(byName);
-  const found = searchIn(tagged, (instance) => [instance[field], ...searchTerms(instance), versionOf(instance)]);
+  const found = searchCatalog(tagged, (instance) => [instance[field], ...searchTerms(instance), versionOf(instance)]);
   const { links, matches } = statusFilter(found);
   const shortId = idShortener(instances);
   const table = dataTable('instances', matches, [
@@ -95,7 +95,7 @@ function idShortener(instances) {
 
 /** @param {Instance} instance */
 export function searchTerms(instance) {
-  return [instance.Service, instance.ID, instance.Node, formatAddress(instance), ...instance.Tags];
+  return [instance.Service, instance.ID, instance.Node, formatAddress(instance), instance.Address, ...instance.Tags];
 }
 
 /** @param {DetailedInstance} instance */

@@ -1,10 +1,10 @@
 // The form that creates, edits or deletes an intention.
 
-import { canSaveById, deleteIntention, fetchIntention, fetchSiblingsWithIds, saveIntention } from '../api/mesh.js';
+import { deleteIntention, fetchIntention, hasSiblings, isSavedById, saveIntention } from '../api/mesh.js';
 import { livePermission, writePermission } from '../api/permissions.js';
+import { isEqual } from '../diff.js';
 import { html } from '../dom.js';
-import { closeDraft, isEqual, openDraft, rebase } from '../drafts.js';
-import { listNames } from '../format.js';
+import { closeDraft, openDraft, rebase } from '../drafts.js';
 import { InputError, isBlank, parseName, splitNames } from '../parse.js';
 import { navigate, pageUrl } from '../router.js';
 import { allInstances } from '../store.js';
@@ -45,15 +45,14 @@ const EDITOR = {
   cancelUrl: pageUrl('intentions'),
   toStored,
   read: fetchIntention,
-  warn: async (intention) => (canSaveById(intention) ? '' : describeErasure(intention)),
+  warn: describeLoss,
   write: saveIntention,
   urlOf: () => pageUrl('intentions'),
-  describe: ({ description, action, rows }) => ({
+  describeItem: (item) => (item?.pathField ? describeRow(item) : JSON.stringify(item)),
+  describe: ({ source, destination, description, action, rows }) => ({
+    Services: source && `${source} → ${destination}`,
     Description: description,
-    Decision:
-      action === BY_REQUEST
-        ? rows.map((row) => `${row.action} ${describeConditions(row.original.HTTP)}`).join('\n')
-        : action,
+    Decision: source && (action === BY_REQUEST ? rows.map(describeRow).join('\n') : action),
   }),
 };
 
@@ -105,7 +104,7 @@ function permissionEditor(rows) {
   return html(
     'fieldset',
     html('legend', 'Permissions'),
-    mutedParagraph('The first that matches a request decides. The default policy decides about all others.'),
+    mutedParagraph('The first that matches a request decides. The default decides about all others.'),
     html('div', rows.map(rowEditor)),
     html('div.bar', add),
   );
@@ -155,22 +154,38 @@ function toRow(original) {
   const pathField =
     /** @type {PathField[]} */ (Object.keys(PATH_FIELDS)).find((field) => conditions[field]) ?? 'PathPrefix';
   const [path, methods] = [conditions[pathField] ?? '', conditions.Methods?.join(', ') ?? ''];
-  return { original, action: original.Action, pathField, path, methods };
+  // A merge knows a row by its first field.
+  return { path, pathField, methods, action: original.Action, original };
+}
+
+/** @param {Row} row */
+function describeRow({ original, action, pathField, path, methods }) {
+  const conditions = {
+    [pathField]: isBlank(path, ANY_PATH) ? '' : path,
+    Header: original.HTTP?.Header,
+    Methods: parseMethods(methods),
+  };
+  return `${action} ${describeConditions(conditions) || 'all requests'}`;
+}
+
+/** @param {string} text */
+function parseMethods(text) {
+  return isBlank(text, ANY_METHOD) ? undefined : splitNames(text.toUpperCase());
 }
 
 /**
  * @param {Draft<Intention, Fields>} draft
  * @returns {Intention}
  */
-function toStored({ original, fields }) {
+function toStored({ original, deleted, fields }) {
   const isByRequest = fields.action === BY_REQUEST;
   if (isByRequest && !fields.rows.length) {
     throw new InputError('Add a permission, or choose another decision.');
   }
   return {
-    ...original,
-    SourceName: original?.SourceName ?? parseName(fields.source, serviceNames()),
-    DestinationName: original?.DestinationName ?? parseName(fields.destination, serviceNames()),
+    ...(original ?? { Meta: deleted?.Meta, JWT: deleted?.JWT }),
+    SourceName: (original ?? deleted)?.SourceName ?? parseName(fields.source, serviceNames()),
+    DestinationName: (original ?? deleted)?.DestinationName ?? parseName(fields.destination, serviceNames()),
     Description: fields.description,
     Action: isByRequest ? undefined : fields.action,
     Permissions: isByRequest ? fields.rows.map(toPermission) : undefined,
@@ -187,7 +202,7 @@ function toPermission(row) {
   const conditions = {
     [pathField]: path || undefined,
     Header: original.HTTP?.Header,
-    Methods: isBlank(row.methods, ANY_METHOD) ? undefined : splitNames(row.methods.toUpperCase()),
+    Methods: parseMethods(row.methods),
   };
   // The API refuses a permission without a condition.
   return {
@@ -210,16 +225,19 @@ function parsePath({ path, pathField }) {
 }
 
 /**
- * What a write by names would erase, or the empty string.
+ * What the API cannot keep or bring back, or the empty string.
  * @param {Intention} intention
  */
-async function describeErasure(intention) {
-  const siblings = await fetchSiblingsWithIds(intention);
-  if (!siblings) {
-    return 'This may erase the IDs and the metadata of other intentions, which could not be read.';
+async function describeLoss(intention) {
+  if (intention.ID) {
+    return isSavedById(intention)
+      ? ''
+      : 'This also erases its ID and its metadata: the API keeps none with permissions.';
   }
-  const names = siblings.map((other) => `${other.SourceName} → ${other.DestinationName}`);
-  return names.length > 0 ? `This also erases the ID and the metadata of ${listNames(names)}.` : '';
+  const losses = [requiresJwt(intention) && 'JWT requirement', intention.Meta && !isSavedById(intention) && 'metadata'];
+  const names = losses.filter(Boolean).join(' and its ');
+  const isLost = names && !intention.CreateIndex && !(await hasSiblings(intention));
+  return isLost ? `It returns without its ${names}. Only \`lictor config write\` can restore that.` : '';
 }
 
 /**
@@ -241,9 +259,6 @@ async function planDeletion(draft, original) {
       navigate(pageUrl('intentions'));
     }
   };
-  const effects = [
-    isChanged && 'Another client has changed it meanwhile.',
-    !stored.ID && (await describeErasure(stored)),
-  ];
+  const effects = [isChanged && 'Another client has changed it meanwhile.'];
   return { confirmation: 'Yes, delete this intention', effects, action };
 }

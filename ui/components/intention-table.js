@@ -1,9 +1,10 @@
 // Intentions as a table.
 
+import { queryDefaultPolicy } from '../api/mesh.js';
 import { html } from '../dom.js';
 import { pageUrl, withQuery } from '../router.js';
 import { describeConditions } from './conditions.js';
-import { mutedText, rowLink } from './elements.js';
+import { mutedParagraph, mutedText, rowLink } from './elements.js';
 import { byText } from './table.js';
 
 /** @import { HttpPermission, Intention } from '../api/types.js' */
@@ -26,6 +27,15 @@ export function intentionLink(intention) {
   return intention.SourcePeer
     ? `${names} (from the peer ${intention.SourcePeer})`
     : rowLink(withQuery(pageUrl('intentions', 'edit'), new URLSearchParams({ source, destination })), names);
+}
+
+/** @param {string} destination */
+export function defaultNote(destination) {
+  const policy = queryDefaultPolicy(destination);
+  return (
+    policy &&
+    mutedParagraph(`By default, the mesh ${policy === 'allow' ? 'allows' : 'denies'} what no intention matches.`)
+  );
 }
 
 /** @param {Intention | HttpPermission} [rule] */

@@ -14,12 +14,13 @@ import {
 } from '../api/kv.js';
 import { writePermission } from '../api/permissions.js';
 import { html } from '../dom.js';
-import { openDraft, rebase, reconcile } from '../drafts.js';
+import { editsOf, openDraft, rebase, reconcile } from '../drafts.js';
 import { pluralize } from '../format.js';
+import { mergeText } from '../merge.js';
 import { InputError } from '../parse.js';
 import { keyUrl, renderImmediately } from '../router.js';
-import { reportWrite, showError, showToast, writeButton } from './controls.js';
-import { boundInput, boundTextarea, editorForm, isKnown, textDiff } from './editor.js';
+import { button, hideToast, reportWrite, showError, showToast, writeButton } from './controls.js';
+import { boundInput, boundTextarea, editorForm, isKnown } from './editor.js';
 import { mutedParagraph } from './elements.js';
 
 /** @import { Permission } from '../api/permissions.js' */
@@ -32,6 +33,9 @@ import { mutedParagraph } from './elements.js';
 
 /** Far above what an agent accepts by default. Encoding more would block the tab. */
 const MAX_FILE_BYTES = 16 << 20;
+
+/** @type {WeakMap<KeyDraft, {name: string, value: Fields['value']}>} Files that would replace an edit. */
+const uploads = new WeakMap();
 
 /**
  * @param {string} path The key, or the name with which a new one begins.
@@ -50,6 +54,7 @@ export function openKeyDraft(path, entry) {
 /** @param {KeyEntry} entry */
 export function startEditing(entry) {
   openKeyDraft(entry.Key, entry);
+  hideToast();
   renderImmediately();
   const textarea = document.querySelector('textarea');
   textarea?.focus();
@@ -84,7 +89,7 @@ export function keyEditor(path, isNew) {
       typeof fields.value === 'string'
         ? boundTextarea(fields, 'value', before, { id: 'draft', label: 'Value' })
         : mutedParagraph(`The value will have ${pluralize(decodeBytes(fields.value.base64).length, 'byte')}.`),
-      textDiff(before, after),
+      uploadQuestion(draft),
       isJson(before) && !isJson(after) && html('p.note', 'The value is no longer valid JSON.'),
     ],
     actions: uploadButton(permission, () => draft),
@@ -123,7 +128,12 @@ export function uploadButton(permission, draftOf) {
       showError(`${file.name} is too large for a key.`);
     } else if (file) {
       const draft = draftOf();
-      draft.fields.value = { base64: encodeBytes(new Uint8Array(await file.arrayBuffer())) };
+      const value = { base64: encodeBytes(new Uint8Array(await file.arrayBuffer())) };
+      if (typeof editsOf(draft).value === 'string') {
+        uploads.set(draft, { name: file.name, value });
+      } else {
+        draft.fields.value = value;
+      }
       renderImmediately();
     }
   };
@@ -134,6 +144,29 @@ export function uploadButton(permission, draftOf) {
   ];
 }
 
+/** @param {KeyDraft} draft */
+function uploadQuestion(draft) {
+  const upload = uploads.get(draft);
+  /** @param {Fields['value']} value */
+  const decide = (value) => {
+    draft.fields.value = value;
+    uploads.delete(draft);
+    renderImmediately();
+  };
+  return (
+    upload &&
+    html(
+      'div.note',
+      html('p', { role: 'alert' }, `${upload.name} would replace what you have typed.`),
+      html(
+        'div.bar',
+        button('Yes, replace my edit', () => decide(upload.value), { class: 'danger' }),
+        button('Keep editing', () => decide(draft.fields.value)),
+      ),
+    )
+  );
+}
+
 /**
  * @param {string} key
  * @param {string} path
@@ -142,14 +175,16 @@ export function uploadButton(permission, draftOf) {
 function editorOf(key, path) {
   return {
     noun: 'key',
-    savedMessage: 'Saved.',
+    savedMessage: `Saved. The key ${key} has its new value.`,
+    mergers: { value: mergeText },
+    describeItem: (item) => (item?.base64 === undefined ? JSON.stringify(item) : describeValue({ key, value: item })),
     cancelUrl: keyUrl(path),
-    toStored: ({ original, fields: { value } }) => {
+    toStored: ({ original, deleted, fields: { value } }) => {
       if (!key) {
         throw new InputError('Enter the name of the key.');
       }
       const base64 = typeof value === 'string' ? encodeText(value) : value.base64;
-      return { Flags: '0', ModifyIndex: 0, ...original, Key: key, Value: base64 };
+      return { Flags: deleted?.Flags ?? '0', ModifyIndex: 0, ...original, Key: key, Value: base64 };
     },
     read: () => fetchEntry(key),
     write: async (entry) => {
@@ -160,7 +195,7 @@ function editorOf(key, path) {
     urlOf: () => keyUrl(key),
     undo: async (saved, original) => {
       const operation = original ? setOperation(original, saved.ModifyIndex) : deleteOperation(saved);
-      reportWrite(await applyOperation(operation), 'Undone.');
+      reportWrite(await applyOperation(operation), `Undone. The key ${key} is as it was before.`);
     },
     describe: (fields) => ({ Value: describeValue(fields) }),
   };

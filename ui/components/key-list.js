@@ -1,7 +1,8 @@
 // The keys and subfolders of one folder, or the results of a search below it.
 
 import { isFiltered } from '../api/client.js';
-import { parentFolder, queryFolder, queryNamesBelow } from '../api/kv.js';
+import { parentFolder, queryFolder, queryLocks, queryNamesBelow } from '../api/kv.js';
+import { querySessions } from '../api/queries.js';
 import { byId, html, stableOrder } from '../dom.js';
 import { keyUrl, navigate, withQuery } from '../router.js';
 import { searchIn, searchText } from '../search.js';
@@ -31,6 +32,7 @@ export function keyList(folder, selectedKey) {
     .sort((left, right) => Number(right.endsWith('/')) - Number(left.endsWith('/')));
   const matches = searchIn(keys, (key) => [key.slice(folder.length), key.slice(parentFolder(key).length)]);
   const { visible, pager } = paginate(matches, matches.indexOf(selectedKey));
+  const holders = lockHolders(folder);
   const rows = visible.map((key) => {
     const keepsSearch = search && !key.endsWith('/') && parentFolder(key) === folder;
     const href = withQuery(keyUrl(key), keepsSearch ? new URLSearchParams({ q: search }) : '');
@@ -38,13 +40,27 @@ export function keyList(folder, selectedKey) {
       key.endsWith('/') ? 'a.folder' : 'a',
       { href, 'data-row': true, current: key === selectedKey },
       highlight(key.slice(folder.length), search),
+      holders.has(key) && [' ', html('span.tag', `locked by ${holders.get(key)}`)],
     );
   });
   return [
-    rows.length ? html('div.tree', stableOrder(), rows) : noMatches('keys'),
+    rows.length ? html('div.tree', stableOrder(Boolean(pager)), rows) : noMatches('keys'),
     pager,
     isFiltered(response.headers) && mutedParagraph('ACLs hide some keys in this folder.'),
   ];
+}
+
+/**
+ * The names of the sessions that hold locks below a folder, by key.
+ * @param {string} folder
+ */
+function lockHolders(folder) {
+  const locks = queryLocks(folder);
+  const sessions = locks.length ? (querySessions() ?? []) : [];
+  const names = new Map(
+    sessions.map(({ ID: id, Name: name, Node: node }) => [id, `${name || 'a session'} on ${node}`]),
+  );
+  return new Map(locks.map(({ Key: key, Session: id }) => [key, names.get(id) ?? 'a session']));
 }
 
 /** A token may have access below a folder that it cannot list. */

@@ -5,7 +5,7 @@ import { drain, endMaintenance, isMaintenanceCheck } from '../api/maintenance.js
 import { writePermission } from '../api/permissions.js';
 import { html } from '../dom.js';
 import { closeDraft, openDraft } from '../drafts.js';
-import { shellQuote } from '../format.js';
+import { describeMaintenance, shellQuote } from '../format.js';
 import { InputError, parseDuration } from '../parse.js';
 import { agent, isRemote, SERVERS_SERVICE } from '../store.js';
 import { actionBar, confirmButton, copyButton, formField, reportWrite, showError } from './controls.js';
@@ -42,8 +42,9 @@ export function maintenanceSection(node, checks, instance) {
   }
   return section(
     'Maintenance',
-    inherited && html('p.note', 'The node ', resourceLink('nodes', node), ' is in maintenance: ', inherited.Notes),
-    own && html('p.note', 'In maintenance: ', own.Notes),
+    inherited &&
+      html('p.note', 'The node ', resourceLink('nodes', node), ' is in maintenance: ', describeMaintenance(inherited)),
+    own && html('p.note', 'In maintenance: ', describeMaintenance(own)),
     isManaged && controls(target, Boolean(own), instance),
   );
 }
@@ -116,12 +117,20 @@ function drainForm(target, permission) {
   const action = () => sendDrain(target, draft);
   return html(
     'form',
+    { keydown: pressButtonOnEnter },
     mutedParagraph(
       `A drain removes ${target.serviceId ? 'the instance' : 'all its instances'} from DNS and discovery.`,
     ),
     fields,
     actionBar(permission, confirmButton(permission, { label: 'Drain', confirmation: 'Yes, drain it', action })),
   );
+}
+
+/** @param {KeyboardEvent} event The first press asks, and the second confirms. */
+function pressButtonOnEnter({ key, repeat, target }) {
+  if (key === 'Enter' && !repeat && target instanceof HTMLInputElement) {
+    target.form?.querySelector('button')?.click();
+  }
 }
 
 /**

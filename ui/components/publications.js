@@ -2,7 +2,7 @@
 
 import { queryPublications } from '../api/mesh.js';
 import { html } from '../dom.js';
-import { mutedText, overflowNote, resourceLink, section } from './elements.js';
+import { mutedText, resourceLink, section, shortList } from './elements.js';
 
 /** @import { Publication } from '../api/types.js' */
 /** @import { Content } from '../dom.js' */
@@ -27,19 +27,18 @@ export function publicationSections(service) {
  * @param {(row: Publication) => Content} otherEnd
  */
 function addressList(heading, rows, otherEnd) {
-  const items = rows
-    .slice(0, MAX_ROWS)
-    .map((row) =>
-      html(
-        'li',
-        row.IsLink ? html('a', { href: row.Address, rel: 'noreferrer' }, row.Address) : row.Address,
-        row.Conditions && mutedText(` (${row.Conditions})`),
-        ' ',
-        otherEnd(row),
-        row.Problem && html('span.reason', `Not served: ${row.Problem}.`),
-      ),
-    );
-  return rows.length > 0 && section(heading, html('ul.publications', items), overflowNote(rows, MAX_ROWS));
+  const { shown, more } = shortList(heading, rows, MAX_ROWS);
+  const items = shown.map((row) =>
+    html(
+      'li',
+      row.IsLink ? html('a', { href: row.Address, rel: 'noreferrer' }, row.Address) : row.Address,
+      row.Conditions && mutedText(` (${row.Conditions})`),
+      ' ',
+      otherEnd(row),
+      row.Problem && html('span.reason', `Not served: ${row.Problem}.`),
+    ),
+  );
+  return rows.length > 0 && section(heading, html('ul.publications', items), more);
 }
 
 /** @param {Publication} row */

@@ -75,7 +75,7 @@ export function serverStatus(server) {
  * @param {Trouble} trouble
  */
 export function isTroubleCurrent(trouble) {
-  const isFromAgent = trouble.Local || trouble.Kind === 'cluster' || trouble.Kind === 'visibility';
+  const isFromAgent = trouble.Local || trouble.Condition === 'no-leader' || trouble.Kind === 'visibility';
   return isFromAgent ? outage() !== 'disconnected' && outage() !== 'stale' : isCurrent();
 }
 

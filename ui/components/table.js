@@ -62,7 +62,10 @@ export function dataTable(plural, items, allColumns) {
       columns.map((column) => html('td', { class: column.style }, column.cell(item))),
     ),
   );
-  return [html('table.list', stableOrder(), html('thead', html('tr', headings)), html('tbody', rows)), pager];
+  return [
+    html('table.list', stableOrder(Boolean(pager)), html('thead', html('tr', headings)), html('tbody', rows)),
+    pager,
+  ];
 }
 
 /** @param {{heading: string}} column */

@@ -4,7 +4,7 @@ import { latestResponse } from '../api/queries.js';
 import { html } from '../dom.js';
 import { pageUrl } from '../router.js';
 import { isCurrent } from '../store.js';
-import { mutedParagraph, mutedText, overflowNote, resourceLink, section, textLink } from './elements.js';
+import { mutedParagraph, mutedText, resourceLink, section, shortList, textLink } from './elements.js';
 import { statusIcon } from './status.js';
 
 /** @import { Traffic, TrafficRow } from '../api/types.js' */
@@ -45,12 +45,12 @@ export function trafficSection(service) {
     return null;
   }
   const { rows, gaps } = traffic;
+  const { shown, more } = shortList('calls', rows, MAX_ROWS);
   const headings = HEADINGS.map((heading) => html('th', heading));
   return section(
     'Calls in the last minute',
-    rows.length > 0 &&
-      html('table.list', html('thead', html('tr', headings)), html('tbody', rows.slice(0, MAX_ROWS).map(tableRow))),
-    overflowNote(rows, MAX_ROWS),
+    rows.length > 0 && html('table.list', html('thead', html('tr', headings)), html('tbody', shown.map(tableRow))),
+    more,
     rows.length + gaps.length === 0 &&
       mutedParagraph('No sidecar has reported calls. Callers with Envoy or without a sidecar do not report.'),
     gaps.map((gap) => mutedParagraph(gap)),
@@ -96,10 +96,12 @@ function tableRow(row) {
     'tr',
     html(
       'td',
+      { 'data-label': 'From' },
       row.From ? resourceLink('services', row.From) : [mutedText('node '), resourceLink('nodes', row.FromNode)],
     ),
     html(
       'td',
+      { 'data-label': 'to' },
       row.Service ? textLink(pageUrl('services', row.Service), row.To) : row.To,
       row.TCP && mutedText(' (TCP)'),
       row.Plain && mutedText(' (plain)'),

@@ -8,19 +8,21 @@ import { compareNames, excerpt, formatDuration, shellQuote } from '../format.js'
 import { pageUrl, withQuery } from '../router.js';
 import { agent, datacenter, isRemote, mayBeHidden, secondsUntil, shortNodeName, store } from '../store.js';
 import { copyButton } from './controls.js';
-import { commandNote, mutedText, overflowNote, propertyList, section, textLink } from './elements.js';
+import { commandNote, mutedText, propertyList, section, shortList, textLink } from './elements.js';
 import { troubleCards } from './trouble.js';
 
 /** @import { KeyEntry, Member, MeshRoots, Metrics, Upgrade } from '../api/types.js' */
 /** @import { Content } from '../dom.js' */
 
 const SNAPSHOT_LOCK = 'consul-snapshot/lock';
-const CONDITIONS = /^(certificate|backup)-|^(mesh-root|too-few-servers)$/;
+const CONDITIONS = /^(certificate|backup)-/;
 const MAX_TROUBLES = 3;
 
 /** @param {Member[]} members Those that have not left. */
 export function upkeep(members) {
-  const troubles = store.troubles.filter((trouble) => CONDITIONS.test(trouble.Condition ?? ''));
+  const troubles = store.troubles.filter(
+    ({ Kind: kind, Node: reporter, Condition: name = '' }) => (kind === 'cluster' && reporter) || CONDITIONS.test(name),
+  );
   const owner = !isRemote && ` of ${shortNodeName(agent.node)}`;
   const certificates = propertyList([
     [['Certificate', owner], gauge('agent.tls.cert.expiry', expiry)],
@@ -39,9 +41,10 @@ export function upkeep(members) {
     ['Client agents', versionCounts(members, 'node')],
     ['Feature level', fact('/v1/operator/upgrade', 'operator:read', featureLevel)],
   ]);
+  const { shown, more } = shortList('troubles', troubles, MAX_TROUBLES);
   return [
-    troubleCards(troubles.slice(0, MAX_TROUBLES)),
-    overflowNote(troubles, MAX_TROUBLES),
+    troubleCards(shown),
+    more,
     html(
       'div.upkeep',
       section('Certificates', certificates),

@@ -4,7 +4,7 @@ import { isCallerCheck } from '../api/callers.js';
 import { cachedQuery, versionOf } from '../api/queries.js';
 import { html } from '../dom.js';
 import { isCurrent, knownStatus } from '../store.js';
-import { mutedText, overflowNote, resourceLink, section } from './elements.js';
+import { mutedText, resourceLink, section, shortList } from './elements.js';
 import { statusIcon } from './status.js';
 
 /** @import { Cached } from '../api/queries.js' */
@@ -14,7 +14,7 @@ const MAX_CHECKS = 20;
 /** @type {Record<string, string | undefined>} Why a caller's vote does not count. */
 const CALLER_NOTES = {
   unlisted: 'This caller may not remove instances.',
-  ignored: 'This caller succeeds nowhere else, so the fault may be its own.',
+  ignored: 'This caller reports no success at an instance on another node, so the fault may be its own.',
   pending: 'This report has expired.',
 };
 
@@ -29,12 +29,13 @@ export function voteSection(kind, name) {
   if (!checks?.length) {
     return null;
   }
-  const shown = checks.toSorted((left, right) => concerns(right) - concerns(left)).slice(0, MAX_CHECKS);
+  const sorted = checks.toSorted((left, right) => concerns(right) - concerns(left));
+  const { shown, more } = shortList('votes', sorted, MAX_CHECKS);
   const list = html(
     'ul.cards',
     shown.map((check) => (isCallerCheck(check) ? callersItem(check) : checkItem(check))),
   );
-  return section('Votes of monitors and callers', list, overflowNote(checks, MAX_CHECKS));
+  return section('Votes of monitors and callers', list, more);
 }
 
 /** @param {MonitoredCheck} check */

@@ -12,7 +12,7 @@ import { upkeep } from '../components/upkeep.js';
 import { html, svg } from '../dom.js';
 import { checkTitle, pluralize, serverTrouble } from '../format.js';
 import { pageUrl } from '../router.js';
-import { isRemote, mayBeHidden, outage, shortNodeName, store } from '../store.js';
+import { isRemote, mayBeHidden, outage, shortNodeName, store, troublesOn } from '../store.js';
 
 /** @import { Cached } from '../api/queries.js' */
 /** @import { Change, Member, Server } from '../api/types.js' */
@@ -20,21 +20,8 @@ import { isRemote, mayBeHidden, outage, shortNodeName, store } from '../store.js
 
 /** In log entries. Keeps a small lag from filling the whole chart. */
 const MIN_LAG_SCALE = 100;
-/** The leader reports these for other servers, or for the whole datacenter. */
-const DATACENTER_CONDITIONS = [
-  'backup-overdue',
-  'bridge',
-  'datacenter-lost',
-  'duplicate-datacenter',
-  'mesh-denial',
-  'replication-blocked',
-  'replication-stalled',
-  'secondary-stalled',
-  'sync-stopped',
-  'too-few-servers',
-  'two-primaries',
-  'voter-lost',
-];
+/** The leader may report these for another server or program. */
+const FOREIGN_CONDITIONS = ['backup-overdue', 'bridge'];
 
 export function clusterView() {
   const { Leader: leader, Servers: servers = [] } = store.cluster;
@@ -74,9 +61,7 @@ function headline(servers) {
  * @param {Server} server
  */
 function criticalTrouble(server) {
-  const own = store.troubles.filter(
-    ({ Node: node, Condition: name }) => node === server.Node && !DATACENTER_CONDITIONS.includes(name ?? ''),
-  );
+  const own = troublesOn(server.Node).filter(({ Condition: name = '' }) => !FOREIGN_CONDITIONS.includes(name));
   return own.find((trouble) => trouble.Status === 'critical' && isTroubleCurrent(trouble));
 }
 

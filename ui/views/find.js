@@ -6,12 +6,13 @@ import { queryFolder } from '../api/kv.js';
 import { copyToClipboard, inputField } from '../components/controls.js';
 import { mutedParagraph, mutedText } from '../components/elements.js';
 import { allServices, healthLabel } from '../components/health.js';
+import { searchTerms } from '../components/instance-table.js';
 import { statusIcon } from '../components/status.js';
 import { byId, html, patch } from '../dom.js';
-import { formatAddress, hostNameOf } from '../format.js';
-import { RENDER_EVENT, instanceUrl, keyUrl, navigate, pageUrl, withQuery } from '../router.js';
-import { searchIn } from '../search.js';
-import { allInstances, dnsSuffix, shortNodeName, store } from '../store.js';
+import { formatAddress, hostNameOf, pluralize } from '../format.js';
+import { BASE_PATH, RENDER_EVENT, instanceUrl, keyUrl, navigate, pageUrl, withQuery } from '../router.js';
+import { parseDnsName, searchCatalog } from '../search.js';
+import { allInstances, datacenter, dnsSuffix, shortNodeName, store } from '../store.js';
 
 /** @import { Health, Status } from '../api/types.js' */
 
@@ -24,9 +25,15 @@ import { allInstances, dnsSuffix, shortNodeName, store } from '../store.js';
  * @property {(string | undefined)[]} [keywords] Searched, but not shown.
  * @property {Status} [status] Of an instance.
  * @property {Health} [health] Of a service.
+ * @property {boolean} [isRemote] Whether it leads to another datacenter, which needs a page load.
  */
 
 const MAX_RESULTS = 9;
+/** The views that can list all results of a kind. */
+const LISTS = [
+  { view: 'services', kinds: ['service', 'instance'] },
+  { view: 'nodes', kinds: ['node'] },
+];
 
 export const findDialog = /** @type {HTMLDialogElement} */ (byId('find'));
 
@@ -127,20 +134,61 @@ function resultOption(item, index, isSelected) {
 /** @param {SearchItem} item */
 function openItem(item) {
   findDialog.close();
-  navigate(item.href);
+  if (item.isRemote) {
+    location.assign(item.href);
+  } else {
+    navigate(item.href);
+  }
 }
 
 /**
- * Returns the best matches, and last a search in all keys, which is too costly to run unasked.
+ * Returns the best matches, the views that list all of them, and last a search in all keys, which is too costly to run unasked.
  * @param {string} typed
  * @returns {SearchItem[]}
  */
 function search(typed) {
   const folder = typed.slice(0, typed.lastIndexOf('/') + 1);
-  const matches = searchIn(searchItems(folder), (item) => [item.name, item.address, ...(item.keywords ?? [])], typed);
+  const matches = searchCatalog(
+    searchItems(folder),
+    (item) => [item.name, item.address, ...(item.keywords ?? [])],
+    typed,
+  );
   const best = matches.slice(0, MAX_RESULTS);
-  const href = withQuery(pageUrl('keys'), new URLSearchParams({ q: typed }));
-  return typed ? [...best, { kind: 'search in all key names', name: typed, href }] : best;
+  if (!typed) {
+    return best;
+  }
+  const query = new URLSearchParams({ q: typed });
+  const lists = LISTS.flatMap(({ view, kinds }) => {
+    const counts = kinds.map((kind) => ({ kind, count: matches.filter((item) => item.kind.startsWith(kind)).length }));
+    const names = counts.filter(({ count }) => count).map(({ kind, count }) => pluralize(count, kind));
+    const isCut = names.length > 0 && matches.length > MAX_RESULTS;
+    return isCut
+      ? [
+          {
+            kind: `in the list of ${view}`,
+            name: `All results: ${names.join(', ')}`,
+            href: withQuery(pageUrl(view), query),
+          },
+        ]
+      : [];
+  });
+  const allKeys = { kind: 'search in all key names', name: typed, href: withQuery(pageUrl('keys'), query) };
+  return [...best, ...remoteItems(typed), ...lists, allKeys];
+}
+
+/**
+ * Leads to the datacenter in a DNS name, if that is not the one shown.
+ * @param {string} typed
+ * @returns {SearchItem[]}
+ */
+function remoteItems(typed) {
+  const name = parseDnsName(typed);
+  if (!name || name.datacenter === datacenter) {
+    return [];
+  }
+  const query = new URLSearchParams({ dc: name.datacenter, q: typed });
+  const href = withQuery(BASE_PATH + (name.kind === 'node' ? 'nodes' : 'services'), query);
+  return [{ kind: `search in ${name.datacenter}`, name: typed, href, isRemote: true }];
 }
 
 /**
@@ -163,7 +211,7 @@ function searchItems(folder) {
       href: instanceUrl(instance),
       address: formatAddress(instance),
       status: instance.Status,
-      keywords: [instance.Node, instance.ID, ...instance.Tags],
+      keywords: searchTerms(instance),
     })),
     ...Array.from(store.nodes.values(), (node) => ({
       kind: 'node',

@@ -5,7 +5,7 @@ import { livePermission } from '../api/permissions.js';
 import { actionBar, searchField, writeButton } from '../components/controls.js';
 import { breadcrumbs, loadingPlaceholder, mutedParagraph } from '../components/elements.js';
 import { intentionEditor } from '../components/intention-editor.js';
-import { INTENTION_COLUMNS } from '../components/intention-table.js';
+import { INTENTION_COLUMNS, defaultNote } from '../components/intention-table.js';
 import { dataTable } from '../components/table.js';
 import { html } from '../dom.js';
 import { isEditing } from '../drafts.js';
@@ -25,6 +25,7 @@ function listView() {
     breadcrumbs([pageUrl('services'), 'Services']),
     html('h1', 'Intentions'),
     mutedParagraph('Which services of the mesh may connect. Of those that match, the highest precedence decides.'),
+    defaultNote(intentions?.at(0)?.DestinationName ?? '*'),
     actionBar(
       permission,
       searchField('Service or description'),

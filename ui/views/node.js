@@ -8,7 +8,7 @@ import { copyButton } from '../components/controls.js';
 import { breadcrumbs, loadingPlaceholder, mutedText, propertyList, section } from '../components/elements.js';
 import { instanceTable } from '../components/instance-table.js';
 import { hasAgent, maintenanceSection } from '../components/maintenance.js';
-import { endSessionButton } from '../components/sessions.js';
+import { endSessionButton, heldLocks } from '../components/sessions.js';
 import { notFound } from '../components/sign-in.js';
 import { nodeStatuses, statusBadge } from '../components/status.js';
 import { troubleCards } from '../components/trouble.js';
@@ -16,7 +16,7 @@ import { voteSection } from '../components/votes.js';
 import { html } from '../dom.js';
 import { hostNameOf } from '../format.js';
 import { pageUrl } from '../router.js';
-import { dnsSuffix, instancesOn, shortNodeName, store } from '../store.js';
+import { dnsSuffix, instancesOn, shortNodeName, store, troublesOn } from '../store.js';
 
 /** @import { Session } from '../api/types.js' */
 
@@ -24,7 +24,7 @@ import { dnsSuffix, instancesOn, shortNodeName, store } from '../store.js';
 export function nodeView(name) {
   const trail = breadcrumbs([pageUrl('nodes'), 'Nodes']);
   const node = store.nodes.get(name);
-  const troubles = store.troubles.filter((trouble) => trouble.Node === name);
+  const troubles = troublesOn(name);
   const troubleList = troubleCards(troubles);
   if (!node) {
     // An agent that cannot register its node still reports why.
@@ -73,6 +73,7 @@ function sessionItem(session) {
     ['ID', copyButton(session.ID)],
     ['TTL', session.TTL],
     ['Behavior', session.Behavior],
+    ['Locks', heldLocks(session)],
   ]);
   return html('li', properties, html('div.bar', endSessionButton(session)));
 }

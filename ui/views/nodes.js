@@ -4,6 +4,7 @@ import { SHARED_NODE, VERSION_KEY, groupName, isWithoutGossip, nodeAddress, node
 import { queryCoordinates } from '../api/queries.js';
 import { copyButton, searchField, valueFilter } from '../components/controls.js';
 import { mutedParagraph, mutedText, nodeName, rowLink, section, textLink } from '../components/elements.js';
+import { searchTerms } from '../components/instance-table.js';
 import { latencyMap, roundTripMs } from '../components/latency-map.js';
 import { compareStatus, nodeStatuses, statusCounts, statusFilter, statusIcon } from '../components/status.js';
 import { byText, dataTable } from '../components/table.js';
@@ -11,7 +12,7 @@ import { html } from '../dom.js';
 import { hostNameOf } from '../format.js';
 import { omitMiddle } from '../names.js';
 import { pageUrl, queryParameter } from '../router.js';
-import { searchIn } from '../search.js';
+import { searchCatalog } from '../search.js';
 import { allInstances, outage, shortNodeName, store } from '../store.js';
 
 /** @import { CatalogNode, Coordinate, Instance, Status } from '../api/types.js' */
@@ -56,9 +57,10 @@ export function nodesView() {
   const valueOf = nodeProperty(group);
   const nodes = nodeRows(origin, coordinates).filter((node) => !group || valueOf(node) === groupValue);
   const version = valueFilter('version', nodes, (node) => [node.version]);
-  const found = searchIn(nodes, (node) => [
+  const found = searchCatalog(nodes, (node) => [
     node.Node,
     node.Address,
+    ...node.instances.flatMap(searchTerms),
     ...Object.entries(node.Meta ?? {}).map(([key, value]) => `${key}=${value}`),
   ]);
   const { links, matches } = statusFilter(found.filter(version.accepts));
@@ -66,8 +68,10 @@ export function nodesView() {
   return [
     html('h1', 'Nodes'),
     group && mutedParagraph(`By ${group}: ${groupName(group, groupValue)}. `, textLink(pageUrl('nodes'), 'Show all')),
-    html('div.bar', searchField('Name, address or meta'), links, version.links),
-    coordinates.size >= MIN_NODES_FOR_MAP ? html('div.split', html('div', table), map(origin, coordinates)) : table,
+    html('div.bar', searchField('Name, address, service or meta'), links, version.links),
+    coordinates.size >= MIN_NODES_FOR_MAP
+      ? html('div.split.wide', html('div', table), map(origin, coordinates))
+      : table,
   ];
 }
 

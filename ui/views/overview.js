@@ -8,9 +8,9 @@ import {
   mutedParagraph,
   mutedText,
   nodeName,
-  overflowNote,
   resourceLink,
   section,
+  shortList,
   textLink,
 } from '../components/elements.js';
 import { fleetMap } from '../components/fleet-map.js';
@@ -19,7 +19,7 @@ import { statusIcon } from '../components/status.js';
 import { paginate } from '../components/table.js';
 import { severityOf, troubleCards } from '../components/trouble.js';
 import { html } from '../dom.js';
-import { pluralize, shellQuote } from '../format.js';
+import { describeMaintenance, pluralize, shellQuote } from '../format.js';
 import { abbreviate } from '../names.js';
 import { instanceUrl, pageUrl, withQuery } from '../router.js';
 import {
@@ -138,19 +138,19 @@ function troubleList(troubles) {
   /** @param {Trouble} trouble */
   const isCritical = (trouble) => Number(severityOf(trouble) === 'critical');
   const { visible, pager } = paginate(troubles.toSorted((left, right) => isCritical(right) - isCritical(left)));
-  return html('section', { label: 'Troubles' }, troubleCards(visible), pager);
+  return html('section', { label: 'Troubles' }, troubleCards(visible, { hasPages: Boolean(pager) }), pager);
 }
 
 /** @param {Check[]} checks */
 function maintenanceList(checks) {
-  const items = checks.slice(0, MAX_MAINTENANCE).map((check) => {
+  const { shown, more } = shortList('maintenance', checks, MAX_MAINTENANCE);
+  const items = shown.map((check) => {
     const url = instanceUrl({ Service: check.ServiceName, Node: check.Node, ID: check.ServiceID });
     const link = check.ServiceID
       ? textLink(url, [abbreviate(check.ServiceID), ' on ', nodeName(check.Node)])
       : resourceLink('nodes', check.Node);
-    return html('li', statusIcon(knownStatus('maintenance')), link, ' ', mutedText(check.Notes));
+    return html('li', statusIcon(knownStatus('maintenance')), link, ' ', mutedText(describeMaintenance(check)));
   });
-  const more = overflowNote(checks, MAX_MAINTENANCE);
   const links = mutedParagraph(
     textLink(withQuery(pageUrl('services'), 'state=maintenance'), 'All services'),
     ' and ',

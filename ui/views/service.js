@@ -1,34 +1,34 @@
 // One service: its instances, public addresses, calls, routes, intentions, dependencies and changes.
 
 import { isCallerTrouble } from '../api/callers.js';
-import { queryIntentions } from '../api/mesh.js';
-import { queryService, queryTopology } from '../api/queries.js';
+import { hasDestination, queryIntentions } from '../api/mesh.js';
+import { queryChanges, queryService, queryTopology } from '../api/queries.js';
 import { recentChanges } from '../components/change-list.js';
 import { copyButton } from '../components/controls.js';
 import {
   breadcrumbs,
   mutedParagraph,
   mutedText,
-  overflowNote,
   propertyList,
   resourceLink,
   section,
+  shortList,
   textLink,
 } from '../components/elements.js';
 import { healthLabel, healthOf, ownerOf, troublesOf } from '../components/health.js';
 import { instanceTable } from '../components/instance-table.js';
-import { intentionDecision, intentionLink } from '../components/intention-table.js';
+import { defaultNote, intentionDecision, intentionLink } from '../components/intention-table.js';
 import { publicationSections } from '../components/publications.js';
 import { routeDiagram } from '../components/routes.js';
 import { notFound } from '../components/sign-in.js';
 import { STATUSES } from '../components/status.js';
 import { failureMark, queryTraffic, trafficSection } from '../components/traffic.js';
-import { briefTroubleCard, isServiceDown, troubleCards } from '../components/trouble.js';
+import { isServiceDown, troubleCards } from '../components/trouble.js';
 import { voteSection } from '../components/votes.js';
 import { html } from '../dom.js';
 import { AGENT_CHECK, pluralize } from '../format.js';
 import { pageUrl, withQuery } from '../router.js';
-import { datacenterQuery, dnsSuffix, instanceKey, instancesOf } from '../store.js';
+import { datacenterQuery, dnsSuffix, instanceKey, instancesOf, mayBeHidden } from '../store.js';
 
 /** @import { Dependency, Instance, TrafficRow, Trouble } from '../api/types.js' */
 
@@ -40,15 +40,10 @@ export function serviceView(name) {
   const trail = breadcrumbs([pageUrl('services'), 'Services']);
   const instances = instancesOf(name);
   const owner = ownerOf(name, instances);
-  const heading = html('h1', name, ' ', healthLabel(healthOf(owner)));
   const troubles = sharedTroubles(owner, instances);
-  const cards = troubleCards(troubles, briefTroubleCard);
-  if (!instances.length) {
-    return [
-      trail,
-      cards ? [heading, cards, recentChanges(name)] : notFound('service', name),
-      publicationSections(name),
-    ];
+  const hasVerdict = instances.length > 0 || troubles.length > 0;
+  if (!hasVerdict && !isKnown(name)) {
+    return [trail, notFound('service', name), publicationSections(name)];
   }
   const details = new Map(
     queryService(name)?.map((entry) => [
@@ -58,7 +53,7 @@ export function serviceView(name) {
   );
   return [
     trail,
-    heading,
+    html('h1', name, ' ', hasVerdict && healthLabel(healthOf(owner))),
     html(
       'p.totals',
       mutedText(summary(instances)),
@@ -67,12 +62,13 @@ export function serviceView(name) {
         withQuery(`${location.origin}/v1/health/service/${encodeURIComponent(name)}?passing`, datacenterQuery),
       ),
     ),
-    cards,
-    instanceTable(
-      instances.map((instance) => ({ ...instance, ...details.get(instanceKey(instance)) })),
-      'Node',
-      troubles,
-    ),
+    troubleCards(troubles, { isBrief: true }),
+    instances.length > 0 &&
+      instanceTable(
+        instances.map((instance) => ({ ...instance, ...details.get(instanceKey(instance)) })),
+        'Node',
+        troubles,
+      ),
     publicationSections(name),
     trafficSection(name),
     routeDiagram(name),
@@ -80,6 +76,15 @@ export function serviceView(name) {
     intentions(name),
     html('div.split.even', recentChanges(name), dependencies(name)),
   ];
+}
+
+/**
+ * Whether a name without instances and troubles has had instances, or is called.
+ * @param {string} name
+ */
+function isKnown(name) {
+  const hadInstances = queryChanges({ kind: 'service', about: name, limit: 1 })?.length;
+  return Boolean(hadInstances || queryTraffic(name)?.rows.length);
 }
 
 /**
@@ -109,6 +114,9 @@ function sharedTroubles(name, instances) {
 
 /** @param {Instance[]} instances */
 function summary(instances) {
+  if (!instances.length) {
+    return mayBeHidden('nodes') ? 'No visible instances' : 'No instances';
+  }
   const groups = Map.groupBy(instances, (instance) => instance.Status);
   const counts = STATUSES.filter((status) => groups.has(status)).map(
     (status) => `${groups.get(status)?.length} ${status === 'maintenance' ? 'in maintenance' : status}`,
@@ -121,16 +129,18 @@ function summary(instances) {
  * @param {string} name
  */
 function intentions(name) {
-  const all = queryIntentions() ?? [];
-  const own = all.filter((one) => one.SourceName === name || [name, '*'].includes(one.DestinationName));
-  if (!own.length) {
+  const all = queryIntentions();
+  if (!all) {
     return null;
   }
+  const own = all.filter((one) => one.SourceName === name || hasDestination(one, name) || hasDestination(one, '*'));
+  const { shown, more } = shortList('intentions', own, MAX_INTENTIONS);
   const createUrl = withQuery(pageUrl('intentions', 'create'), new URLSearchParams({ destination: name }));
   return section(
     'Intentions',
-    propertyList(own.slice(0, MAX_INTENTIONS).map((one) => [intentionLink(one), intentionDecision(one)])),
-    overflowNote(own, MAX_INTENTIONS),
+    own.length > 0 && propertyList(shown.map((one) => [intentionLink(one), intentionDecision(one)])),
+    more,
+    defaultNote(name),
     html('p', textLink(createUrl, 'New intention')),
   );
 }
@@ -144,8 +154,8 @@ function dependencies(name) {
   const rows = queryTraffic(name)?.rows ?? [];
   const downstreams = withCalls(topology?.Downstreams ?? [], rows, name, 'From');
   const upstreams = withCalls(topology?.Upstreams ?? [], rows, name, 'Service');
-  const nodes = topology?.UnidentifiedNodes ?? [];
-  const callers = [...downstreams.map(dependency), ...nodes.slice(0, MAX_CALLING_NODES).map(callingNode)];
+  const nodes = shortList('calling nodes', topology?.UnidentifiedNodes ?? [], MAX_CALLING_NODES);
+  const callers = [...downstreams.map(dependency), ...nodes.shown.map(callingNode)];
   if (!callers.length && !upstreams.length) {
     return null;
   }
@@ -153,7 +163,7 @@ function dependencies(name) {
     'Dependencies',
     html(
       'div.who',
-      callers.length > 0 && [html('div', callers, overflowNote(nodes, MAX_CALLING_NODES)), '→'],
+      callers.length > 0 && [html('div', callers, nodes.more), '→'],
       html('b', name),
       upstreams.length > 0 && ['→', html('div', upstreams.map(dependency))],
     ),

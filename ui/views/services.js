@@ -15,9 +15,9 @@ import { countTags, searchTerms, tagLinks } from '../components/instance-table.j
 import { callerBadge, historyStrip, worstStatus } from '../components/status.js';
 import { byText, dataTable } from '../components/table.js';
 import { html } from '../dom.js';
-import { AGENT_CHECK, checkTitle, excerpt } from '../format.js';
+import { AGENT_CHECK, checkTitle, describeMaintenance, excerpt, withoutRequest } from '../format.js';
 import { instanceUrl, pageUrl, queryParameter } from '../router.js';
-import { hasSelectedTag, searchIn } from '../search.js';
+import { hasSelectedTag, searchCatalog } from '../search.js';
 import { isCurrent } from '../store.js';
 
 /** @import { Check } from '../api/types.js' */
@@ -34,7 +34,7 @@ export function servicesView() {
     .filter(source.accepts)
     .filter((service) => !queryParameter('tag') || service.instances.some(hasSelectedTag));
   const { links, matches } = healthFilter(
-    searchIn(selected, (service) => [service.name, ...service.instances.flatMap(searchTerms)]),
+    searchCatalog(selected, (service) => [service.name, ...service.instances.flatMap(searchTerms)]),
   );
   const maintenance = queryMaintenance();
   const table = dataTable('services', matches, [
@@ -102,15 +102,21 @@ function worstInstance({ instances }) {
 function reason(service, maintenance) {
   const instance = worstInstance(service);
   const check = instance?.Check;
-  if (!check) {
-    return troublesOf(service.name).at(0)?.Check;
+  const trouble = troublesOf(service.name).at(0);
+  // Maintenance is the reason only if nothing else is wrong.
+  if (!check || (instance.Status === 'maintenance' && service.health === 'degraded')) {
+    return (
+      trouble &&
+      html('span', { title: trouble.Output }, trouble.Check, trouble.Output && mutedText(': ', excerpt(trouble.Output)))
+    );
   }
-  const notes = maintenance.find((other) => other.Node === instance.Node && other.CheckID === check.CheckID)?.Notes;
+  const planned = maintenance.find((other) => other.Node === instance.Node && other.CheckID === check.CheckID);
   const title = checkTitle(check.Name, instance.Status);
+  const text = check.Name === AGENT_CHECK ? title : (planned && describeMaintenance(planned)) || check.Output || title;
   return html(
     'a.plain',
-    { href: instanceUrl(instance) },
+    { href: instanceUrl(instance), title: text },
     !check.ServiceID && mutedText(nodeName(instance.Node), ': '),
-    excerpt(check.Name === AGENT_CHECK ? title : notes || check.Output || title),
+    excerpt(withoutRequest(text)),
   );
 }

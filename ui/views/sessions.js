@@ -3,7 +3,7 @@
 import { querySessions } from '../api/queries.js';
 import { copyButton, searchField } from '../components/controls.js';
 import { breadcrumbs, resourceLink } from '../components/elements.js';
-import { endSessionButton } from '../components/sessions.js';
+import { endSessionButton, heldLocks } from '../components/sessions.js';
 import { byText, dataTable } from '../components/table.js';
 import { html } from '../dom.js';
 import { pageUrl } from '../router.js';
@@ -26,6 +26,7 @@ const COLUMNS = [
     cell: (session) => resourceLink('nodes', session.Node),
   },
   { heading: 'ID', cell: (session) => copyButton(session.ID) },
+  { heading: 'Locks', cell: heldLocks },
   { heading: 'TTL', style: 'whole', cell: (session) => session.TTL },
   { heading: 'Behavior', style: 'whole', cell: (session) => session.Behavior },
   { heading: 'Action', style: 'action', cell: endSessionButton },

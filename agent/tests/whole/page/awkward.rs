@@ -5,7 +5,7 @@ use super::{DESKTOP_SIZE, MANAGEMENT, OVERLAPS, Site, browser, inspect, rows_beg
 use crate::support::cluster::{Cluster, lictor};
 use serde_json::{Value, json};
 
-const TABLET_SIZE: (u32, u32) = (840, 1100);
+const TABLET_SIZES: [(u32, u32); 2] = [(840, 1100), (1024, 768)];
 const NODE: &str = "a-node-with-a-name-that-goes-on-and-on-without-a-domain-to-omit-0123456789";
 const SHORT_LINES: &str = "db: UP\ncache: UP\nqueue: DOWN\nmail: UP\ndisk: UP\nthe sixth line";
 const SHARED_IDS: [&str; 2] = ["orders-10-8-0-5-8080", "orders-10-8-0-6-8080"];
@@ -123,8 +123,11 @@ async fn every_view_holds_awkward_data() {
         let cut_ids = "[...document.querySelectorAll('.id .copy')].some(id => id.scrollWidth > id.clientWidth + 2)";
         assert_eq!(browser.value(cut_ids), false, "{name}");
 
-        browser.set_viewport(TABLET_SIZE, false);
-        assert_eq!(browser.value("document.documentElement.scrollWidth <= innerWidth"), true, "{name}");
+        for size in TABLET_SIZES {
+            browser.set_viewport(size, false);
+            let fits = "document.documentElement.scrollWidth <= innerWidth && document.querySelector('header').offsetHeight < 56";
+            assert_eq!((browser.value(fits), browser.value(OVERLAPS)), (json!(true), json!([])), "{name}, {size:?}");
+        }
         browser.set_viewport(DESKTOP_SIZE, false);
     }
 

@@ -126,7 +126,7 @@ async fn rows_stay_under_the_focus(site: &Site<'_>, browser: &mut Browser) {
     browser.shows("certificate has expired");
     browser.press("j");
     site.register("queue", "shop-1", "critical", "the queue is stuck").await;
-    browser.until("document.querySelector('table').dataset.news === 'queue'");
+    browser.until("document.querySelector('table').dataset.news === 'queue (down)'");
     site.register("web", "shop-1", "critical", "out of workers").await;
     browser.shows("out of workers");
     assert_eq!(browser.value("document.activeElement.innerText"), "payments");

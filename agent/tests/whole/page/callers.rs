@@ -32,6 +32,7 @@ async fn an_instance_that_fails_its_callers_is_marked_in_every_view() {
         browser.shows("web on shop-1 fails for 1 of 1 reporting nodes");
         browser.shows(text);
         assert_eq!(browser.value("/_callers|unlisted|lictor-reporters/.test(main.innerText)"), false, "{name}");
+        assert!(name != "overview" || browser.value("/for \\d+ s/.test(main.innerText)") == true, "since when");
         inspect(&mut browser, &format!("callers-{name}"), text);
     }
 }

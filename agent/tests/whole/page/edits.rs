@@ -1,7 +1,7 @@
 //! A save changes only what was edited, and an action does what it says.
 
 use super::browser::Browser;
-use super::{MANAGEMENT, Site, browser, choose, inspect, rows_begin_with};
+use super::{MANAGEMENT, Site, browser, choose, edit_key, field_has, inspect, rows_begin_with, save};
 use crate::support::cluster::{Cluster, until};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -13,17 +13,6 @@ async fn store(site: &Site<'_>, key: &str, value: &[u8]) {
 
 async fn stored(site: &Site<'_>, key: &str) -> Vec<u8> {
     STANDARD.decode(site.get(&format!("kv/{key}")).await[0]["Value"].as_str().unwrap()).unwrap()
-}
-
-fn edit_key(site: &Site<'_>, browser: &mut Browser, key: &str) {
-    site.open(browser, &format!("keys/{key}"));
-    browser.click("Edit");
-    browser.until("document.activeElement.id === 'draft'");
-}
-
-fn save(browser: &mut Browser, message: &str) {
-    browser.click("Save");
-    browser.shows(message);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -68,6 +57,19 @@ async fn a_binary_value_is_downloaded_and_uploaded(site: &Site<'_>, browser: &mu
     inspect(browser, "upload", "258 bytes");
     save(browser, "Saved.");
     assert_eq!(stored(site, "files/blob").await, bytes);
+
+    // A file replaces typed text only after a question.
+    edit_key(site, browser, "text");
+    browser.fill("#draft", "typed");
+    browser.upload(&file);
+    browser.click("Keep editing");
+    field_has(browser, "#draft", "typed");
+    browser.upload(&file);
+    browser.click("Yes, replace my edit");
+    save(browser, "Saved. The key text has its new value.");
+    assert_eq!(stored(site, "text").await, bytes);
+    browser.click("Services");
+    assert_eq!(browser.value("said.innerText"), "", "Undo stays with its view");
 }
 
 async fn a_save_without_a_response_is_recognised(site: &Site<'_>, browser: &mut Browser) {
@@ -137,8 +139,14 @@ async fn intentions_keep_their_ids_and_metadata() {
     browser.fill("[name=source]", "web, api");
     browser.fill("[name=destination]", "db");
     save(&mut browser, "“web, api” is not one name");
+    browser.fill("[name=source]", "web");
+    browser.fill("[name=destination]", "DB");
+    save(&mut browser, "This intention exists.");
     browser.fill("[name=source]", "worker");
     browser.click("Save");
+    browser.click("worker → db");
+    browser.fill("[name=description]", "without an ID");
+    save(&mut browser, "Intention saved.");
     browser.click("worker → db");
     browser.confirm("Delete", "Yes, delete this intention");
     browser.shows("Intention deleted.");
@@ -151,11 +159,12 @@ async fn intentions_keep_their_ids_and_metadata() {
     browser.fill("[name=path]", "any path");
     browser.fill("[name=methods]", "any method");
     browser.click("Save");
-    inspect(&mut browser, "erasure", "This also erases the ID and the metadata of api → db, web → db.");
+    inspect(&mut browser, "erasure", "This also erases its ID and its metadata");
     assert_eq!(identities().await, before);
     browser.click("Save anyway");
-    browser.shows("all requests");
     rows_begin_with(&mut browser, &["api → db", "web → db"]);
+    browser.shows("all requests");
+    assert_eq!(identities().await, [before[0].clone(), json!(["web", null, null])]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -164,6 +173,9 @@ async fn a_placeholder_works_when_it_is_typed() {
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);
     let site = Site::with_acls(&cluster, 1).await;
+    site.sign_in(&mut browser, &format!("“{MANAGEMENT}”"));
+    site.open(&mut browser, "");
+    browser.shows("This token is not valid");
     site.sign_in(&mut browser, MANAGEMENT);
     let saved = async |browser: &mut Browser| {
         save(browser, " saved.");
@@ -176,6 +188,9 @@ async fn a_placeholder_works_when_it_is_typed() {
     browser.fill("[name=Datacenters]", "all, dc2");
     save(&mut browser, "“all” is not the name of one datacenter");
     browser.fill("[name=Datacenters]", "all");
+    browser.fill("[name=Rules]", "key \"a\" { policy = \"wrote\" }");
+    save(&mut browser, "the rule for \"a\" has the policy \"wrote\"");
+    browser.fill("[name=Rules]", "key \"a\" { policy = \"write\" }");
     assert_eq!(saved(&mut browser).await["Datacenters"], Value::Null);
 
     for (expiry, days) in [("never", Value::Null), ("30d", json!(30))] {

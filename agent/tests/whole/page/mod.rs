@@ -5,6 +5,8 @@ mod awkward;
 mod browse;
 mod browser;
 mod callers;
+mod calls;
+mod causes;
 mod datacenters;
 mod drafts;
 mod edits;
@@ -14,6 +16,7 @@ mod incident;
 mod invitations;
 mod keys;
 mod lists;
+mod merges;
 mod mesh;
 mod operations;
 mod outages;
@@ -189,6 +192,17 @@ impl<'a> Site<'a> {
         self.open(browser, "access");
         submit_token(browser, secret);
     }
+}
+
+fn edit_key(site: &Site<'_>, browser: &mut Browser, key: &str) {
+    site.open(browser, &format!("keys/{key}"));
+    browser.click("Edit");
+    browser.until("document.activeElement.id === 'draft'");
+}
+
+fn save(browser: &mut Browser, message: &str) {
+    browser.click("Save");
+    browser.shows(message);
 }
 
 /// Enters a token in the form that is shown.

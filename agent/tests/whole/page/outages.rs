@@ -79,7 +79,7 @@ async fn a_list_that_is_held_still_shows_every_change() {
 
         site.register("api", "shop-1", "passing", "").await;
         site.register("web", "shop-1", "critical", "out of workers").await;
-        browser.until("document.querySelector('[data-news=web]').innerText.includes('out of workers')");
+        browser.until("document.querySelector('[data-news=\"web (down)\"]').innerText.includes('out of workers')");
         let gone = "document.querySelector('.gone:has([href$=api])')";
         browser.until(&format!("!{gone}.innerText.includes('down')"));
         let decoration = format!("getComputedStyle({gone}.querySelector('a')).textDecorationLine");

@@ -1,7 +1,7 @@
 //! `lictor sidecar`.
 
 mod endings;
-mod mesh;
+pub mod mesh;
 mod names;
 mod pods;
 #[cfg(target_os = "linux")]

@@ -20,6 +20,7 @@ macro_rules! embed {
 /// Every file of `ui/`. The document comes first, because it is the fallback for unknown paths.
 const FILES: &[(&str, &[u8])] = embed![
     "index.html",
+    "align.js",
     "api/acl.js",
     "api/callers.js",
     "api/client.js",
@@ -67,6 +68,7 @@ const FILES: &[(&str, &[u8])] = embed![
     "dom.js",
     "drafts.js",
     "format.js",
+    "merge.js",
     "names.js",
     "page.css",
     "page.js",

@@ -145,7 +145,7 @@ impl Mesh {
 
 /// Speaks HTTP/1 and HTTP/2, and describes each request in the headers of its response. `/slow` is never answered, and
 /// `/flaky` fails every other time.
-async fn http_server(body: String) -> u16 {
+pub async fn http_server(body: String) -> u16 {
     http_server_at((Ipv4Addr::LOCALHOST, 0).into(), body).await
 }
 
