@@ -1,53 +1,152 @@
 // Finds which line of one text has become which line of another. Rules and settings repeat their lines, so a line is
 // also known by its name and by its block.
 
-import { diffLines } from './diff.js';
-
-/** The alignment is quadratic. Beyond this many pairs of lines, it is done for each hunk. */
+/** The search for the best alignment is quadratic. Beyond this many pairs of lines, they all count as replaced. */
 const MAX_PAIRS = 1_000_000;
+/** How many characters of the enclosing heads tell blocks apart, and how many are compared at each end of a line. */
+const MAX_COMPARED = 128;
 /** What a pair of lines adds to the score of an alignment. One equal line outweighs several similar ones. */
 const SCORES = { equal: 8, similar: 2, unrelated: 0.01, sameBlock: 2, sameNeighbour: 0.25 };
 /** The first field of an object in JSON, or the key of a setting. */
 const NAME = /^\{.*?,|^[^=:]*[=:]/;
+/** The head of a section in INI or TOML. */
+const SECTION = /^\[+[a-z][^\]]*\]+\s*$/i;
 
 /**
- * Returns for each line of `before` the position of the line that it has become in `after`, or -1 if it was removed.
- * @param {string[]} before
- * @param {string[]} after
+ * @typedef {object} Line
+ * @property {string} text
+ * @property {string} head Stands for the heads of the enclosing blocks.
+ * @property {string} identity The text within its block, without indentation.
+ * @property {string} name The same, up to the value.
+ * @property {number} end The position after the block that this line begins.
  */
-export function alignLines(before, after) {
-  if (before.length * after.length <= MAX_PAIRS) {
-    return bestAlignment(before, after);
-  }
-  /** @type {number[]} */
-  const positions = [];
-  let shift = 0;
-  for (const { start, removed, added } of [
-    ...diffLines(before, after),
-    { start: before.length, removed: [], added: [] },
-  ]) {
-    while (positions.length < start) {
-      positions.push(positions.length + shift);
+
+/**
+ * Blocks are judged by indentation and sections. A closing bracket belongs to its block.
+ * @param {string[]} texts
+ * @returns {Line[]}
+ */
+export function describeLines(texts) {
+  /** @type {{depth: number, line: Line}[]} */
+  const open = [];
+  return texts.map((text, index) => {
+    const content = text.trim();
+    if (!content) {
+      return { text, head: '', identity: '', name: '', end: index + 1 };
     }
-    const isSmall = removed.length * added.length <= MAX_PAIRS;
-    for (const position of isSmall ? bestAlignment(removed, added) : removed.map(() => -1)) {
-      positions.push(position < 0 ? position : start + shift + position);
+    // In YAML, the items of a list need no indentation.
+    const depth = SECTION.test(text) ? -1 : text.search(/\S/) + Number(/^([\]})]|- )/.test(content));
+    while ((open.at(-1)?.depth ?? -Infinity) >= depth) {
+      open.pop();
     }
-    shift += added.length - removed.length;
+    open.forEach(({ line }) => (line.end = index + 1));
+
+    const head = open.at(-1)?.line.identity.slice(-MAX_COMPARED) ?? '';
+    const name = content.match(NAME)?.[0] ?? content;
+    const line = { text, head, identity: `${head}\n${content}`, name: `${head}\n${name}`, end: index + 1 };
+    open.push({ depth, line });
+    return line;
+  });
+}
+
+/**
+ * The position of each text that only one line has.
+ * @param {string[]} texts
+ */
+export function uniquePositions(texts) {
+  const groups = Map.groupBy(texts.keys(), (position) => texts[position]);
+  return new Map([...groups].flatMap(([text, [first, ...others]]) => (text && !others.length ? [[text, first]] : [])));
+}
+
+/**
+ * Pairs the lines whose identity, or else name, occurs once on each side. They have not become anything else.
+ * @param {Line[]} olds
+ * @param {Line[]} news
+ * @returns {Map<number, number>} New positions by old ones, in the old order.
+ */
+export function certainPairs(olds, news) {
+  const [byIdentity, byName] = /** @type {const} */ (['identity', 'name']).map((trait) => {
+    const [left, right] = [olds, news].map((lines) => uniquePositions(lines.map((line) => line[trait])));
+    return olds.map((line) => (left.has(line[trait]) ? right.get(line[trait]) : undefined));
+  });
+  return new Map(
+    olds.flatMap((_, old) => {
+      const position = byIdentity[old] ?? byName[old];
+      return position === undefined ? [] : [[old, position]];
+    }),
+  );
+}
+
+/**
+ * Returns for each old line the position of the line that it has become, or -1 if it was removed or moved.
+ * @param {Line[]} olds
+ * @param {Line[]} news
+ * @param {Map<number, number>} pairs From `certainPairs`.
+ */
+export function alignLines(olds, news, pairs) {
+  const scoreOf = scorer(olds, news, pairs);
+  const positions = olds.map(() => -1);
+  let [old, next] = [0, 0];
+  for (let [oldEnd, end] of [...longestRising([...pairs]), [olds.length, news.length]]) {
+    const resume = [oldEnd + 1, end + 1];
+    if (oldEnd < olds.length) {
+      positions[oldEnd] = end;
+    }
+    /** @type {(left: number, right: number) => boolean} */
+    const isTrimmed = (left, right) =>
+      (oldEnd - old) * (end - next) > MAX_PAIRS && olds[left].identity === news[right].identity;
+    while (isTrimmed(old, next)) {
+      positions[old++] = next++;
+    }
+    while (isTrimmed(oldEnd - 1, end - 1)) {
+      positions[--oldEnd] = --end;
+    }
+    if ((oldEnd - old) * (end - next) <= MAX_PAIRS) {
+      const found = bestAlignment(oldEnd - old, end - next, (left, right) => scoreOf(old + left, next + right));
+      found.forEach((offset, index) => (positions[old + index] = offset < 0 ? offset : next + offset));
+    }
+    [old, next] = resume;
   }
   return positions;
 }
 
 /**
- * @param {string[]} before
- * @param {string[]} after
+ * The most pairs that keep their order, found as in patience sorting.
+ * @param {[number, number][]} pairs
  */
-function bestAlignment(before, after) {
-  const scoreOf = scorer(before, after);
+function longestRising(pairs) {
+  /** @typedef {{pair: [number, number], previous?: Chain}} Chain */
+  /** @type {Chain[]} For each length, the chain with the lowest end. */
+  const chains = [];
+  for (const pair of pairs) {
+    let [low, high] = [0, chains.length];
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      if (chains[middle].pair[1] < pair[1]) {
+        low = middle + 1;
+      } else {
+        high = middle;
+      }
+    }
+    chains[low] = { pair, previous: chains[low - 1] };
+  }
+  const rising = [];
+  for (let chain = chains.at(-1); chain; chain = chain.previous) {
+    rising.push(chain.pair);
+  }
+  return rising.reverse();
+}
+
+/**
+ * @param {number} oldCount
+ * @param {number} newCount
+ * @param {(old: number, next: number) => number} scoreOf
+ */
+function bestAlignment(oldCount, newCount, scoreOf) {
   // The best score for the lines from these two positions on.
-  const best = Array.from({ length: before.length + 1 }, () => new Float64Array(after.length + 1));
-  for (let old = before.length - 1; old >= 0; old--) {
-    for (let next = after.length - 1; next >= 0; next--) {
+  const best = Array.from({ length: oldCount + 1 }, () => new Float64Array(newCount + 1));
+  for (let old = oldCount - 1; old >= 0; old--) {
+    for (let next = newCount - 1; next >= 0; next--) {
       best[old][next] = Math.max(
         best[old + 1][next],
         best[old][next + 1],
@@ -57,8 +156,8 @@ function bestAlignment(before, after) {
   }
 
   let position = 0;
-  return before.map((_, old) => {
-    for (; position < after.length; position++) {
+  return Array.from({ length: oldCount }, (_, old) => {
+    for (; position < newCount; position++) {
       if (best[old][position] === best[old + 1][position + 1] + scoreOf(old, position)) {
         return position++;
       }
@@ -72,60 +171,32 @@ function bestAlignment(before, after) {
 
 /**
  * Returns a function that rates how likely one line has become another.
- * @param {string[]} before
- * @param {string[]} after
+ * @param {Line[]} olds
+ * @param {Line[]} news
+ * @param {Map<number, number>} pairs
  */
-function scorer(before, after) {
-  const [olds, news] = [before, after].map(describeLines);
-  // What occurs once on each side has not become anything else.
-  const bindings = /** @type {const} */ (['identity', 'name', 'head']).map((trait) => {
-    const [left, right] = [olds, news].map((lines) => lines.map((line) => line[trait]));
-    const counted = trait === 'head' ? [before, after] : [left, right];
-    const groups = counted.map((texts) => Map.groupBy(texts, (text) => text));
-    /** @param {string} text */
-    const bound = (text) => (text && groups.every((group) => group.get(text)?.length === 1) ? text : '');
-    return [left.map(bound), right.map(bound)];
-  });
+function scorer(olds, news, pairs) {
+  const paired = new Set(pairs.values());
+  // A line stays in its block, if both sides have that.
+  const keptHeads = new Set([...paired].map((position) => news[position].identity.slice(-MAX_COMPARED)));
+  const oldHeads = new Set(olds.map((line) => line.head));
 
   return (/** @type {number} */ old, /** @type {number} */ next) => {
-    if (bindings.some(([left, right]) => left[old] !== right[next])) {
+    const [left, right] = [olds[old], news[next]];
+    const hasLeftBlock =
+      left.head !== right.head && (keptHeads.has(left.head) || (keptHeads.has(right.head) && oldHeads.has(right.head)));
+    if (hasLeftBlock || pairs.has(old) || paired.has(next)) {
       return -Infinity;
     }
-    const [left, right] = [before[old], after[next]];
-    const neighbours = Number(before[old - 1] === after[next - 1]) + Number(before[old + 1] === after[next + 1]);
+    const neighbours = [-1, 1].filter((offset) => olds[old + offset]?.text === news[next + offset]?.text).length;
     return (
-      (left === right ? SCORES.equal : SCORES.unrelated + SCORES.similar * similarity(left, right)) +
-      (olds[old].head && olds[old].head === news[next].head ? SCORES.sameBlock : 0) +
+      (left.text === right.text
+        ? SCORES.equal
+        : SCORES.unrelated + SCORES.similar * similarity(left.text, right.text)) +
+      (left.head && left.head === right.head ? SCORES.sameBlock : 0) +
       neighbours * SCORES.sameNeighbour
     );
   };
-}
-
-/**
- * Returns for each line the first line of its block, its text and its name within that block, and the end of the block
- * that it begins. Blocks are judged by indentation, and a closing bracket belongs to its block.
- * @param {string[]} lines
- */
-export function describeLines(lines) {
-  /** @type {{line: string, depth: number, description: {end: number}}[]} */
-  const open = [];
-  return lines.map((line, index) => {
-    const indentation = line.search(/\S/);
-    if (indentation < 0) {
-      return { head: '', identity: '', name: '', end: index + 1 };
-    }
-    const depth = indentation + Number(/^\s*[\]})]/.test(line));
-    while ((open.at(-1)?.depth ?? -1) >= depth) {
-      open.pop();
-    }
-    open.forEach(({ description }) => (description.end = index + 1));
-
-    const head = open.at(-1)?.line ?? '';
-    const name = line.match(NAME)?.[0] ?? line;
-    const description = { head, identity: `${head}\n${line}`, name: `${head}\n${name}`, end: index + 1 };
-    open.push({ line, depth, description });
-    return description;
-  });
 }
 
 /**
@@ -136,11 +207,14 @@ export function describeLines(lines) {
 function similarity(left, right) {
   const shorter = Math.min(left.length, right.length);
   let start = 0;
-  while (start < shorter && left[start] === right[start]) {
+  while (start < Math.min(shorter, MAX_COMPARED) && left[start] === right[start]) {
     start++;
   }
   let end = 0;
-  while (start + end < shorter && left[left.length - 1 - end] === right[right.length - 1 - end]) {
+  while (
+    end < Math.min(shorter - start, MAX_COMPARED) &&
+    left[left.length - 1 - end] === right[right.length - 1 - end]
+  ) {
     end++;
   }
   return (start + end) / Math.max(left.length, right.length);

@@ -1,8 +1,10 @@
 // Three-way merges. A line, field or member that only one side has changed gets that side's value. Where both have
 // changed it differently, the caller chooses.
 
-import { alignLines, describeLines } from './align.js';
+import { alignLines, certainPairs, describeLines, uniquePositions } from './align.js';
 import { isEqual, keepLineEnds, splitLines } from './diff.js';
+
+/** @import { Line } from './align.js' */
 
 /**
  * What both sides have changed differently. Each side has its lines or values, and none if it has removed them.
@@ -35,19 +37,30 @@ function resolve(conflict, choose) {
  */
 export function mergeValues(versions, choose, place) {
   const [base, mine, theirs] = versions;
-  if (isEqual(base, theirs) || isEqual(mine, theirs)) {
-    return mine;
-  }
-  if (isEqual(base, mine)) {
-    return theirs;
+  if (!isDisputed(versions)) {
+    return mergeWhole(versions, choose, place);
   }
   if (Array.isArray(base) && Array.isArray(mine) && Array.isArray(theirs)) {
-    return mergeLists(versions, choose, (index) => `${place}, item ${index + 1}`, JSON.stringify);
+    return listMerger(versions, (index) => `${place}, item ${index + 1}`, JSON.stringify)(choose);
   }
-  if (versions.every(isRecord)) {
-    return mergeFields(versions, choose, place);
+  return (versions.every(isRecord) ? mergeFields : mergeWhole)(versions, choose, place);
+}
+
+/**
+ * For a value whose parts make no sense alone.
+ * @type {Merger<any>}
+ */
+export function mergeWhole(versions, choose, place) {
+  const [base, mine, theirs] = versions;
+  if (isDisputed(versions)) {
+    return resolve({ place, mine: listOf(mine), theirs: listOf(theirs), canJoin: false }, choose)[0];
   }
-  return resolve({ place, mine: listOf(mine), theirs: listOf(theirs), canJoin: false }, choose)[0];
+  return isEqual(base, mine) ? theirs : mine;
+}
+
+/** @param {unknown[]} versions */
+function isDisputed([base, mine, theirs]) {
+  return !isEqual(base, theirs) && !isEqual(mine, theirs) && !isEqual(base, mine);
 }
 
 /** @param {unknown} value */
@@ -90,6 +103,22 @@ export function mergeSets(versions) {
 }
 
 /**
+ * For members that have details. Those with one name merge as a whole.
+ * @template T
+ * @param {T[][]} versions
+ * @param {Chooser} choose
+ * @param {(member: T) => string} nameOf
+ */
+export function mergeNamed(versions, choose, nameOf) {
+  const [base, mine, theirs] = versions.map((members) => Map.groupBy(members, nameOf));
+  return [...new Set([...mine.keys(), ...theirs.keys()])].flatMap((name) => {
+    const members = [base, mine, theirs].map((groups) => groups.get(name) ?? []);
+    const conflict = { place: name, mine: members[1], theirs: members[2], canJoin: false };
+    return /** @type {T[]} */ (isDisputed(members) ? resolve(conflict, choose) : mergePart(members, choose, name));
+  });
+}
+
+/**
  * Merges texts by line. JSON is merged by field if its lines conflict or give another result, and then laid out anew.
  * @type {Merger<unknown>}
  */
@@ -99,21 +128,21 @@ export function mergeText(versions, choose, place) {
   if (!isText || new Set(versions).size < versions.length) {
     return mergeValues(versions, choose, place);
   }
-  /** @param {Chooser} chooser */
-  const byLine = (chooser) => {
-    const lines = [base, mine, theirs].map(splitLines);
-    return keepLineEnds(
-      theirs,
-      mergeLists(lines, chooser, (index) => `${place}, line ${index + 1}`, String).join('\n'),
-    );
-  };
+  const lines = [base, mine, theirs].map(splitLines);
+  const mergeLines = listMerger(lines, (index) => `${place}, line ${index + 1}`, String);
+  const outcomes = [mergeLines(() => 'mine'), mergeLines(() => 'theirs')];
+  /** @param {string[]} merged */
+  const toText = (merged) => keepLineEnds(theirs, merged.join('\n'));
 
   const documents = [parseDocument(base), parseDocument(mine), parseDocument(theirs)];
   if (documents.includes(undefined)) {
-    return byLine(choose);
+    // A line must not end up in a block in which neither side has it.
+    const known = new Set(lines.slice(1).flatMap((side) => describeLines(side).map((line) => line.identity)));
+    const isSound = outcomes.every((merged) => describeLines(merged).every((line) => known.has(line.identity)));
+    return isSound ? toText(mergeLines(choose)) : mergeWhole(versions, choose, place);
   }
   const merged = mergeValues([documents[0], documents[1], documents[2]], choose, place);
-  const exact = [byLine(() => 'mine'), byLine(() => 'theirs')].find((text) => isEqual(parseDocument(text), merged));
+  const exact = outcomes.map(toText).find((text) => isEqual(parseDocument(text), merged));
   const indentation = theirs.match(/^[ \t]+/m)?.[0];
   return (
     exact ?? keepLineEnds(theirs, JSON.stringify(merged, null, indentation) + (/[\r\n]$/.test(theirs) ? '\n' : ''))
@@ -137,90 +166,102 @@ function parseDocument(text) {
 }
 
 /**
- * What one side has made of a list.
+ * What one side has made of a list. An item's origin is its position in the base, or the name of a new one.
  * @template T
  * @typedef {object} Edit
- * @property {T[][]} kept For each item of the base: its new value, or none.
- * @property {{item: T, origin?: number}[][]} inserted Before each item of the base, and at the end. `origin` is the
- *   position of a moved item in the base.
- * @property {Set<number | undefined>} moved The origins.
+ * @property {T[][]} kept For each item of the base: its new value, or none if it was removed or moved.
+ * @property {{item: T, origin?: number | string}[][]} inserted Before each item of the base, and at the end.
+ * @property {Map<number | string | undefined, T[]>} placed The inserted items by their origins.
  */
 
 /**
  * @template T
- * @param {string[]} before The lines of the base.
+ * @param {Line[]} olds The lines of the base.
  * @param {T[]} items
  * @param {(item: T) => string} toLine
  * @returns {Edit<T>}
  */
-function editOf(before, items, toLine) {
-  const after = items.map((item) => toLine(item));
-  const positions = alignLines(before, after);
-  const [olds, news] = [before, after].map((lines) => describeLines(lines).map((line) => line.identity));
-  const candidates = Map.groupBy(olds.keys(), (index) => olds[index]);
-  /** @param {number} position */
-  const originOf = (position) => {
-    const [origin, ...others] = candidates.get(news[position]) ?? [];
-    return news[position] && !others.length && positions[origin] < 0 ? origin : undefined;
-  };
+function editOf(olds, items, toLine) {
+  const news = describeLines(items.map((item) => toLine(item)));
+  const pairs = certainPairs(olds, news);
+  const positions = alignLines(olds, news, pairs);
+  const oldNames = new Set(olds.map((line) => line.name));
+  /** @type {Map<number, number | string>} */
+  const origins = new Map([...pairs].map(([old, position]) => [position, old]));
+  for (const [name, position] of uniquePositions(news.map((line) => line.name))) {
+    if (!oldNames.has(name)) {
+      origins.set(position, name);
+    }
+  }
 
   /** @type {Edit<T>['inserted']} */
   const inserted = [];
   let next = 0;
   for (const position of [...positions, items.length]) {
     const added = position < 0 ? [] : items.slice(next, position);
-    inserted.push(added.map((item, offset) => ({ item, origin: originOf(next + offset) })));
+    inserted.push(added.map((item, offset) => ({ item, origin: origins.get(next + offset) })));
     next = Math.max(next, position + 1);
   }
   const kept = positions.map((position) => (position < 0 ? [] : [items[position]]));
-  return { kept, inserted, moved: new Set(inserted.flat().map(({ origin }) => origin)) };
+  return { kept, inserted, placed: new Map(inserted.flat().map(({ item, origin }) => [origin, [item]])) };
 }
 
 /**
- * Merges lists whose order matters.
+ * Returns a function that merges lists whose order matters.
  * @template T
  * @param {T[][]} versions
- * @param {Chooser} choose
  * @param {(index: number) => string} placeOf
  * @param {(item: T) => string} toLine
+ * @returns {(choose: Chooser) => T[]}
  */
-function mergeLists([base, ...sides], choose, placeOf, toLine) {
-  const lines = base.map((item) => toLine(item));
-  const [mine, theirs] = sides.map((items) => editOf(lines, items, toLine));
+function listMerger([base, ...sides], placeOf, toLine) {
+  const lines = describeLines(base.map((item) => toLine(item)));
+  const edits = sides.map((items) => editOf(lines, items, toLine));
+  const [mine, theirs] = edits;
+
   /**
-   * An item that one side has moved gets the other side's change. If both have moved it, `mine` has its place.
+   * An item that one side has moved gets the other side's change. If both have placed it, `mine` has its place.
    * @param {Edit<T>} own
    * @param {number} index
+   * @param {Chooser} choose
    */
-  const insertions = (own, index) => {
-    const other = own === mine ? theirs : mine;
-    return own.inserted[index].flatMap(({ item, origin }) =>
-      origin === undefined || (other.moved.has(origin) && own === mine) ? [item] : other.kept[origin],
-    );
-  };
-  /** @param {number} index */
-  const isMoved = (index) => mine.moved.has(index) || theirs.moved.has(index);
-  const blocks = describeLines(lines);
+  const insertions = (own, index, choose) =>
+    own.inserted[index].flatMap(({ item, origin }) => {
+      if (origin === undefined) {
+        return [item];
+      }
+      if (own === theirs && mine.placed.has(origin)) {
+        return [];
+      }
+      const isOld = typeof origin === 'number';
+      const values = edits.map(({ placed, kept }) => placed.get(origin) ?? (isOld ? kept[origin] : []));
+      return mergePart([isOld ? [base[origin]] : [], ...values], choose, placeOf(isOld ? origin : index));
+    });
 
-  /** @type {unknown[][]} */
-  const parts = [];
-  for (let start = 0; ;) {
-    parts.push(mergePart([[], insertions(mine, start), insertions(theirs, start)], choose, placeOf(start)));
-    if (start === base.length) {
-      return /** @type {T[]} */ (parts.flat());
+  return (choose) => {
+    /** @type {unknown[][]} */
+    const parts = [];
+    for (let start = 0; ;) {
+      parts.push(mergePart([[], ...edits.map((side) => insertions(side, start, choose))], choose, placeOf(start)));
+      if (start === base.length) {
+        return /** @type {T[]} */ (parts.flat());
+      }
+      if (edits.some(({ placed }) => placed.has(start))) {
+        start++;
+        continue;
+      }
+      // A line means something else under another head, so a block whose head has changed is one part.
+      const isWhole = edits.some(({ kept }) => !isEqual(kept[start], [base[start]]));
+      const end = isWhole ? lines[start].end : start + 1;
+      const values = edits.map((side) =>
+        side.kept
+          .slice(start, end)
+          .flatMap((kept, offset) => [...(offset ? insertions(side, start + offset, choose) : []), ...kept]),
+      );
+      parts.push(mergePart([base.slice(start, end), ...values], choose, placeOf(start)));
+      start = end;
     }
-    // A line makes no sense without its block, so a block that one side has removed is one part.
-    const block = Array.from({ length: blocks[start].end - start }, (_, offset) => start + offset);
-    const isRemoved = [mine, theirs].some(({ kept }) => block.every((index) => !kept[index].length && !isMoved(index)));
-    const indexes = isRemoved ? block : [start];
-    const [left, right] = [mine, theirs].map((side) =>
-      indexes.flatMap((index) => [...(index > start ? insertions(side, index) : []), ...side.kept[index]]),
-    );
-    if (!isMoved(start)) {
-      parts.push(mergePart([indexes.map((index) => base[index]), left, right], choose, placeOf(start)));
-    }
-    start += indexes.length;
-  }
+  };
 }
 
 /**
@@ -231,11 +272,8 @@ function mergeLists([base, ...sides], choose, placeOf, toLine) {
  */
 function mergePart(versions, choose, place) {
   const [base, mine, theirs] = versions;
-  if (isEqual(base, theirs) || isEqual(mine, theirs)) {
-    return mine;
-  }
-  if (isEqual(base, mine)) {
-    return theirs;
+  if (!isDisputed(versions)) {
+    return isEqual(base, mine) ? theirs : mine;
   }
   const items = /** @type {Record<string, unknown>[]} */ (versions.map(([item]) => item));
   const isOneObject = items.every(

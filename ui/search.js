@@ -79,7 +79,11 @@ function* readingsOf(text) {
   }
   if (url) {
     // The API and this UI name their subject at the end of the path.
-    yield { names: /^\/(v1|ui)\//.test(url.pathname) ? [decodePath(url.pathname.split('/').at(-1) ?? '') ?? ''] : [] };
+    yield {
+      names: /^\/(v1|ui)\//.test(url.pathname)
+        ? [decodePath(url.pathname.split('/').findLast(Boolean) ?? '') ?? '']
+        : [],
+    };
     yield { names: [url.host] };
     yield { names: [hostOf(url)] };
     yield { names: [hostOf(url).replace(/^(\d+)\.(\d+)\.(\d+)\.(\d+)\.in-addr\.arpa$/, '$4.$3.$2.$1')] };
@@ -122,8 +126,11 @@ export function parseDnsName(text) {
     return undefined;
   }
   if (kind === 'addr') {
-    const address = subject.match(/../g)?.map((byte) => Number.parseInt(byte, 16));
-    return { kind, datacenter: place, readings: [{ names: [address?.join('.') ?? ''] }] };
+    // A URL takes both kinds of address in hexadecimal, and gives them their usual form.
+    const address = URL.parse(
+      `http://${subject.length > 8 ? `[${subject.match(/.{4}/g)?.join(':')}]` : `0x${subject}`}`,
+    );
+    return { kind, datacenter: place, readings: [{ names: [address ? hostOf(address) : ''] }] };
   }
 
   // `_web._v1` means `v1.web`, and `_admin._tcp.web` means a port of `web`.

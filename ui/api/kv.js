@@ -9,9 +9,9 @@ import { cachedQuery, cachedResponse, forgetQuery, periodicVersion } from './que
 
 /**
  * @typedef {object} Operation
- * @property {'cas' | 'delete-cas'} Verb
+ * @property {'get' | 'cas' | 'delete-cas'} Verb
  * @property {string} Key
- * @property {number} Index
+ * @property {number} [Index]
  * @property {string | null} [Value]
  * @property {string} [Flags]
  */
@@ -50,8 +50,7 @@ export function encodeText(text) {
 
 /** @param {string} key */
 function endpoint(key) {
-  // A browser would resolve `.` and `..`. The agent drops a leading slash.
-  return `/v1/kv/${encodeURIComponent(key.replace(/^(?=\.\.?$)/, '/'))}`;
+  return `/v1/kv/${encodeURIComponent(key)}`;
 }
 
 /** @param {string} path A key or a folder. */
@@ -90,7 +89,22 @@ export function queryNamesBelow(folder) {
  * @returns {ApiResponse<KeyEntry[]> | undefined}
  */
 export function queryEntry(key) {
-  return cachedResponse(endpoint(key), versionBelow(key));
+  return cachedResponse(endpoint(key), versionBelow(key), (url) => readEntry(key, url));
+}
+
+/**
+ * A browser would resolve `.` and `..` in a URL, so a transaction reads the keys with these names.
+ * @param {string} key
+ * @param {string} url
+ * @returns {Promise<ApiResponse<KeyEntry[]>>}
+ */
+async function readEntry(key, url) {
+  if (!/^\.\.?$/.test(key)) {
+    return request('GET', url);
+  }
+  const response = await transact([{ Verb: 'get', Key: key }]);
+  const status = /doesn't exist/.test(response.text) ? 404 : response.status;
+  return { ...response, status, json: response.ok ? response.json?.Results?.map(({ KV: entry }) => entry) : undefined };
 }
 
 /** @param {string} prefix */
@@ -123,8 +137,7 @@ export function forgetEntry(key) {
  * @returns {Promise<ApiResponse<KeyEntry>>}
  */
 export async function fetchEntry(key) {
-  /** @type {ApiResponse<KeyEntry[]>} */
-  const response = await request('GET', endpoint(key));
+  const response = await readEntry(key, endpoint(key));
   forgetEntry(key);
   return { ...response, json: response.json?.[0] };
 }

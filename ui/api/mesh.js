@@ -79,6 +79,19 @@ export async function hasSiblings(intention) {
 }
 
 /**
+ * Whether a write by names erases the IDs of its destination's intentions, as it does below feature level 18.
+ * @param {Intention} intention
+ */
+export async function erasesSiblings(intention) {
+  const { json: intentions = [] } = await fetchIntentions();
+  if (!intentions.some((other) => other.ID && hasDestination(other, intention.DestinationName))) {
+    return false;
+  }
+  const { json: upgrade } = await request('GET', '/v1/operator/upgrade');
+  return upgrade?.FeatureLevel < 18;
+}
+
+/**
  * Whether it is saved with an ID and its own metadata. That takes no permissions.
  * @param {Intention} intention
  */

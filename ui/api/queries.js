@@ -70,9 +70,10 @@ function versionOfInstances(subject, instances) {
  * @template T
  * @param {string} url
  * @param {unknown} version The result is refreshed when this differs from the previous call's.
+ * @param {(url: string) => Promise<ApiResponse<unknown>>} read
  * @returns {ApiResponse<T> | undefined} `undefined` while loading.
  */
-export function cachedResponse(url, version = versionOf()) {
+export function cachedResponse(url, version = versionOf(), read = (whole) => request('GET', whole)) {
   const entry = cache.get(url) ?? {};
   // The map is in order of use, so that the least recently used entry is evicted.
   cache.delete(url);
@@ -84,7 +85,7 @@ export function cachedResponse(url, version = versionOf()) {
     entry.loading = true;
     const followsWrite = isLive() && performance.now() - lastWrite < READ_OWN_WRITES_MS;
     // Without the empty `caller`, the agent would record its node as a caller of the service that is shown.
-    request('GET', withQuery(url, followsWrite ? 'caller=' : 'caller=&stale')).then((response) => {
+    read(withQuery(url, followsWrite ? 'caller=' : 'caller=&stale')).then((response) => {
       noteRefusal(response);
       // Keep the previous result through network and server errors.
       if (response.status && response.status < 500) {

@@ -8,7 +8,7 @@ import { isAllDatacenters, isBlank, parseDatacenters, parseDuration, splitNames 
 import { pageUrl } from '../router.js';
 import { formField } from './controls.js';
 import { boundInput, boundTextarea, editorForm } from './editor.js';
-import { describeGrantRows, fromGrantRows, grantEditor, toGrantRows } from './grants.js';
+import { describeGrantRows, fromGrantRows, grantEditor, mergeGrantRows, toGrantRows } from './grants.js';
 
 /** @import { AclKind } from '../api/acl.js' */
 /** @import { AclObject } from '../api/types.js' */
@@ -125,7 +125,8 @@ function editorOf(kind, draft) {
   return {
     noun: kind,
     cancelUrl: draft.original ? urlOf(draft.original) : pageUrl('access', PLURALS[kind]),
-    mergers: { Rules: mergeText, Datacenters: mergeDatacenters, grants: mergeSets },
+    mergers: { Rules: mergeText, Datacenters: mergeDatacenters, grants: mergeGrantRows },
+    describeItem: (item) => (item?.field ? describeGrantRows([item]) : JSON.stringify(item)),
     toStored: () => toStored(kind, draft),
     read: async (object) =>
       idOf(object) && (draft.original || draft.sent) ? fetchAclObject(kind, idOf(object)) : absent,

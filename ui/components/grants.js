@@ -3,12 +3,14 @@
 import { queryAclObjects, queryTemplateNames } from '../api/acl.js';
 import { isEqual } from '../diff.js';
 import { html } from '../dom.js';
+import { mergeNamed } from '../merge.js';
 import { parseDatacenter, parseDatacenters, parseName } from '../parse.js';
 import { pageUrl, renderImmediately } from '../router.js';
 import { datacenter as shownDatacenter } from '../store.js';
 import { button } from './controls.js';
 import { boundInput, rowButton } from './editor.js';
 
+/** @import { Merger } from '../merge.js' */
 /** @import { AclKind } from '../api/acl.js' */
 /** @import { AclObject, Grant } from '../api/types.js' */
 
@@ -180,4 +182,15 @@ function rowEditor(row, position, rows) {
     label: `Remove ${type.label} ${row.values[0]}`,
   });
   return html('div.grant', html('span.kind', type.label), inputs, remove);
+}
+
+/**
+ * Grants merge as a set, and one that both sides have changed is a conflict.
+ * @type {Merger<GrantRow[]>}
+ */
+export function mergeGrantRows(versions, choose) {
+  // The last of several values names the datacenters.
+  return mergeNamed(versions, choose, ({ field, values }) =>
+    describeGrantRows([{ field, values: values.slice(0, Math.max(values.length - 1, 1)) }]),
+  );
 }

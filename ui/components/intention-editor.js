@@ -1,10 +1,18 @@
 // The form that creates, edits or deletes an intention.
 
-import { deleteIntention, fetchIntention, hasSiblings, isSavedById, saveIntention } from '../api/mesh.js';
+import {
+  deleteIntention,
+  erasesSiblings,
+  fetchIntention,
+  hasSiblings,
+  isSavedById,
+  saveIntention,
+} from '../api/mesh.js';
 import { livePermission, writePermission } from '../api/permissions.js';
 import { isEqual } from '../diff.js';
 import { html } from '../dom.js';
 import { closeDraft, openDraft, rebase } from '../drafts.js';
+import { mergeValues, mergeWhole } from '../merge.js';
 import { InputError, isBlank, parseName, splitNames } from '../parse.js';
 import { navigate, pageUrl } from '../router.js';
 import { allInstances } from '../store.js';
@@ -30,7 +38,8 @@ import { JWT_NOTE, requiresJwt } from './intention-table.js';
  * @property {string} methods
  */
 
-/** @typedef {{source: string, destination: string, description: string, action: string, rows: Row[]}} Fields */
+/** @typedef {{action: string, rows: Row[]}} Decision The rows count only with the action `BY_REQUEST`. */
+/** @typedef {{source: string, destination: string, description: string, decision: Decision}} Fields */
 
 const BY_REQUEST = 'permissions';
 const ACTIONS = { allow: 'Allow', deny: 'Deny' };
@@ -38,6 +47,8 @@ const ACTIONS = { allow: 'Allow', deny: 'Deny' };
 const PATH_FIELDS = { PathPrefix: 'Path begins with', PathExact: 'Path is', PathRegex: 'Path matches' };
 const ANY_PATH = 'any path';
 const ANY_METHOD = 'any method';
+const ERASURE =
+  'Until the upgrade is finished, this erases the IDs and the metadata of all intentions of this destination.';
 
 /** @type {Editor<Intention, Fields>} */
 const EDITOR = {
@@ -48,11 +59,25 @@ const EDITOR = {
   warn: describeLoss,
   write: saveIntention,
   urlOf: () => pageUrl('intentions'),
-  describeItem: (item) => (item?.pathField ? describeRow(item) : JSON.stringify(item)),
-  describe: ({ source, destination, description, action, rows }) => ({
+  mergers: {
+    // A choice of Allow or Deny discards the other side's rows.
+    decision: (versions, choose, place) =>
+      (versions.slice(1).every(({ action }) => action === BY_REQUEST) ? mergeValues : mergeWhole)(
+        versions,
+        choose,
+        place,
+      ),
+  },
+  describeItem: (item) => {
+    if (item?.rows) {
+      return describeDecision(item);
+    }
+    return item?.pathField ? describeRow(item) : JSON.stringify(item);
+  },
+  describe: ({ source, destination, description, decision }) => ({
     Services: source && `${source} → ${destination}`,
     Description: description,
-    Decision: source && (action === BY_REQUEST ? rows.map(describeRow).join('\n') : action),
+    Decision: source && describeDecision(decision),
   }),
 };
 
@@ -79,7 +104,10 @@ export function intentionEditor(stored, { isNew, destination }) {
     formField('Destination: one service, or * for all', boundInput(fields, 'destination', 'Destination', name)),
   );
   const suggestions = ['*', ...serviceNames()].map((value) => html('option', { value }));
-  const decision = boundSelect(fields, 'action', 'Decision', { ...ACTIONS, [BY_REQUEST]: 'By request (HTTP)' });
+  const decision = boundSelect(fields.decision, 'action', 'Decision', {
+    ...ACTIONS,
+    [BY_REQUEST]: 'By request (HTTP)',
+  });
   return editorForm(EDITOR, draft, {
     permission,
     fields: [
@@ -88,7 +116,7 @@ export function intentionEditor(stored, { isNew, destination }) {
       formField('Description', boundInput(fields, 'description', 'Description')),
       formField('Decision', decision),
       requiresJwt(original) && html('p.note', `Whatever you choose, this intention denies: ${JWT_NOTE}.`),
-      fields.action === BY_REQUEST && permissionEditor(fields.rows),
+      fields.decision.action === BY_REQUEST && permissionEditor(fields.decision.rows),
     ],
     actions: original && planButton(permission, { label: 'Delete', plan: () => planDeletion(draft, original) }),
   });
@@ -140,8 +168,7 @@ function toFields(intention) {
     source: intention.SourceName,
     destination: intention.DestinationName,
     description: intention.Description ?? '',
-    action: rows.length ? BY_REQUEST : (intention.Action ?? 'allow'),
-    rows,
+    decision: { action: rows.length ? BY_REQUEST : (intention.Action ?? 'allow'), rows },
   };
 }
 
@@ -156,6 +183,11 @@ function toRow(original) {
   const [path, methods] = [conditions[pathField] ?? '', conditions.Methods?.join(', ') ?? ''];
   // A merge knows a row by its first field.
   return { path, pathField, methods, action: original.Action, original };
+}
+
+/** @param {Decision} decision */
+function describeDecision({ action, rows }) {
+  return action === BY_REQUEST ? rows.map(describeRow).join('\n') : action;
 }
 
 /** @param {Row} row */
@@ -178,8 +210,9 @@ function parseMethods(text) {
  * @returns {Intention}
  */
 function toStored({ original, deleted, fields }) {
-  const isByRequest = fields.action === BY_REQUEST;
-  if (isByRequest && !fields.rows.length) {
+  const { action, rows } = fields.decision;
+  const isByRequest = action === BY_REQUEST;
+  if (isByRequest && !rows.length) {
     throw new InputError('Add a permission, or choose another decision.');
   }
   return {
@@ -187,8 +220,8 @@ function toStored({ original, deleted, fields }) {
     SourceName: (original ?? deleted)?.SourceName ?? parseName(fields.source, serviceNames()),
     DestinationName: (original ?? deleted)?.DestinationName ?? parseName(fields.destination, serviceNames()),
     Description: fields.description,
-    Action: isByRequest ? undefined : fields.action,
-    Permissions: isByRequest ? fields.rows.map(toPermission) : undefined,
+    Action: isByRequest ? undefined : action,
+    Permissions: isByRequest ? rows.map(toPermission) : undefined,
   };
 }
 
@@ -229,6 +262,9 @@ function parsePath({ path, pathField }) {
  * @param {Intention} intention
  */
 async function describeLoss(intention) {
+  if (!isSavedById(intention) && (await erasesSiblings(intention))) {
+    return ERASURE;
+  }
   if (intention.ID) {
     return isSavedById(intention)
       ? ''
@@ -259,6 +295,9 @@ async function planDeletion(draft, original) {
       navigate(pageUrl('intentions'));
     }
   };
-  const effects = [isChanged && 'Another client has changed it meanwhile.'];
+  const effects = [
+    isChanged && 'Another client has changed it meanwhile.',
+    !stored.ID && (await erasesSiblings(stored)) && ERASURE,
+  ];
   return { confirmation: 'Yes, delete this intention', effects, action };
 }

@@ -79,8 +79,8 @@ function withoutSummary(troubles) {
   const checks = troubles.filter((trouble) => !trouble.Condition && trouble.Status === 'critical');
   const listed = new Set(checks.flatMap((trouble) => (trouble.Instances ?? []).map(instanceKey)));
   /** @param {Trouble} trouble */
-  const isRepeated = ({ Instances: instances = [] }) =>
-    instances.length > 0 && instances.every((instance) => listed.has(instanceKey(instance)));
+  const isRepeated = ({ Instances: instances }) =>
+    instances?.length && instances.every((instance) => listed.has(instanceKey(instance)));
   return troubles.filter((trouble) => !(isServiceDown(trouble) && isRepeated(trouble)));
 }
 
@@ -258,10 +258,10 @@ function examples(trouble, label, items, show, omitted = 0) {
  * The remedy, with the names in place of its placeholders if the trouble has only one node or instance.
  * @param {Trouble} trouble
  */
-function remedyOf({ Remedy: text = '', Kind: kind, Node: ownNode, Instances: instances = [] }) {
-  const instance = instances.length === 1 ? instances[0] : undefined;
+function remedyOf({ Remedy: text, Kind: kind, Node: ownNode, Instances: instances }) {
+  const instance = instances?.length === 1 ? instances[0] : undefined;
   const node = kind === 'node' ? ownNode : instance?.Node;
-  return text
+  return (text ?? '')
     .replace(/(?<=-node=|-prune )NODE(?=[ `])/g, (placeholder) => argumentOf(node) ?? placeholder)
     .replace(/(?<=-id=|-service=)ID(?=[ `])/g, (placeholder) => argumentOf(instance?.ID) ?? placeholder);
 }

@@ -49,7 +49,7 @@ async fn a_fleet_with_long_names_fits_on_a_screen() {
     browser.shows("10 of 40 instances");
     inspect(&mut browser, "fleet", "and 7 more");
     browser.click("and 7 more");
-    browser.until("main.querySelector('.trouble').querySelectorAll('.example').length === 10");
+    browser.until("main.querySelectorAll('.trouble:last-child .example').length === 10");
     assert_eq!(browser.value("/compute.internal|serial/.test(main.innerText)"), false);
     browser.click("rack");
     browser.click("r1");

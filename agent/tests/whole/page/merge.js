@@ -1,7 +1,7 @@
 // A seeded property of the merges: what only one side has changed has that side's value, whatever the user chooses
 // for the conflicts. Returns the first counterexamples.
 (async () => {
-  const { mergeSets, mergeText, mergeValues } = await import('/ui/merge.js');
+  const { mergeNamed, mergeSets, mergeText, mergeValues } = await import('/ui/merge.js');
   const CASES = 400;
   let seed = 1;
   const below = (limit) => {
@@ -78,6 +78,50 @@
     if (members.toSorted().join() !== expected.toSorted().join()) {
       failures.push({ format: 'set', versions, members });
     }
+  }
+
+  // Pairs of edits that must cause a question, or else give the text after them.
+  const rule = (name, policy = 'read') => `key "${name}" {\n  policy = "${policy}"\n}\n`;
+  const many = Array.from({ length: 2000 }, (_, index) => rule(`p${index}`)).join('');
+  const nested = (dev) => [`dev:\n  db:\n    ssl: ${dev}\n`, 'prod:\n  db:\n    ssl: on\n'];
+  const EXAMPLES = [
+    [many, many.replace(rule('p300'), rule('p300', 'write')), many.replace(rule('p300'), '')],
+    [
+      many,
+      many.replace(rule('p100'), ''),
+      many.replace(rule('p101'), rule('p101', 'deny')),
+      many.replace(rule('p100') + rule('p101'), rule('p101', 'deny')),
+    ],
+    [rule('dev/'), rule('dev/', 'write'), rule('secrets/')],
+    ['a=1\nb=1\nc=1', 'b=1\nc=1\na=2', 'b=1\nc=1'],
+    ['admins:\n  - a\n  - b', 'admins:\n- a\n- b', 'admins:\n  - b'],
+    ['a=1\nb=1', 'pool=5\na=1\nb=1', 'a=1\nb=1\npool=9'],
+    ['[prod]\na=1\n[dev]\na=1', '[prod]\na=1', '[prod]\na=1\n[dev]\na=1\ndebug=1'],
+    [nested('on').join(''), nested('off').join(''), nested('on').reverse().join(''), nested('off').reverse().join('')],
+  ];
+  for (const [base, one, other, expected] of EXAMPLES) {
+    for (const sides of [
+      [one, other],
+      [other, one],
+    ]) {
+      let isAsked = false;
+      const merged = mergeText([base, ...sides], () => (isAsked = 'mine'), '');
+      if (expected ? isAsked || merged !== expected : !isAsked) {
+        failures.push({
+          format: 'example',
+          sides: sides.map((side) => side.slice(0, 80)),
+          merged: merged.slice(0, 80),
+        });
+      }
+    }
+  }
+  const revoked = mergeNamed(
+    [[['web', 'dc1']], [['web', 'dc1, dc2']], []],
+    () => 'theirs',
+    ([name]) => name,
+  );
+  if (revoked.length) {
+    failures.push({ format: 'named', revoked });
   }
   return failures.slice(0, 3).map((failure) => JSON.stringify(failure));
 })();

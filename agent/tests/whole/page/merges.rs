@@ -24,6 +24,8 @@ async fn a_merge_undoes_no_change_of_another_client() {
 
 /// Saves into a conflict, keeps the edit, and saves once the preview has this text.
 fn keep_edit(browser: &mut Browser, preview: &str) {
+    // The permission to save arrives after the form.
+    browser.until("document.querySelector('form.editor [type=submit]:enabled, form.editor [role=alert]')");
     browser.value("document.querySelector('form.editor').requestSubmit()");
     browser.click("Keep my edit");
     browser.until(&format!("document.querySelector('.preview').innerText.includes({})", Value::from(preview)));
