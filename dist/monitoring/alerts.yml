@@ -97,7 +97,8 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: >-
-            {{ with or $labels.service $labels.node }}The {{ $labels.kind }} {{ . }} has a critical trouble.{{ else }}Unnamed
+            {{ if eq $labels.kind "cluster" }}The cluster has a critical trouble.{{ else if or $labels.service $labels.node
+            }}The {{ $labels.kind }} {{ or $labels.service $labels.node }} has a critical trouble.{{ else }}Unnamed
             critical troubles of the kind {{ $labels.kind }}: {{ $value }}.{{ end }} `lictor troubles` shows the details.
       - alert: LictorNoServerToSpare
         expr: |

@@ -172,6 +172,17 @@ tests:
           - exp_labels: { severity: warning, node: s3, datacenter: dc1 }
             exp_annotations: { summary: The server s3 is unhealthy. `lictor operator autopilot state` shows the details. }
 
+  - name: a trouble of the cluster needs no name
+    interval: 1m
+    input_series:
+      - { series: 'consul_lictor_trouble{cause="critical", kind="cluster"}', values: 1x20 }
+    alert_rule_test:
+      - alertname: LictorTrouble
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, kind: cluster }
+            exp_annotations: { summary: The cluster has a critical trouble. `lictor troubles` shows the details. }
+
   - name: a lost server is not hidden by a healthy cluster, and a single server has none to spare by design
     interval: 1m
     input_series:

@@ -17,6 +17,8 @@ pub(super) fn rows(alert: &Alert, permissions: &dyn Authorizer) -> Vec<Row<f64>>
     let named = |name: &String| match alert.kind {
         // Fold the case: the spelling is lost with a service's last instance, but the label must not change.
         WireTrouble::SERVICE => permissions.service_read(name).then(|| row(1.0).with("service_name", folded(name))),
+        // The name is that of the reporting server, which changes with each election.
+        WireTrouble::CLUSTER => None,
         _ => permissions.node_read(name).then(|| row(1.0).with("node_name", name)),
     };
     let mut rows = Vec::from_iter(alert.names.iter().filter_map(named).take(NAMED_MAX));
