@@ -47,18 +47,19 @@ impl Process {
         Ok(Self(child.map_err(|error| format!("{:?}: {error}", command.as_std().get_program()))?))
     }
 
-    fn proc_file(&self, name: &str) -> Result<String> {
-        Ok(std::fs::read_to_string(format!("/proc/{}/{name}", self.0.id().ok_or("the proxy has exited")?))?)
+    fn proc_path(&self, name: &str) -> Result<String> {
+        Ok(format!("/proc/{}/{name}", self.0.id().ok_or("the proxy has exited")?))
     }
 
     pub(crate) fn resident_mib(&self) -> Result<f64> {
-        Ok(number_after(&self.proc_file("status")?, "VmRSS:")? / 1024.0)
+        Ok(number_after(&std::fs::read_to_string(self.proc_path("status")?)?, "VmRSS:")? / 1024.0)
     }
 
-    /// User and system time, which the kernel counts in hundredths.
+    /// The time for which its threads have run.
     pub(crate) fn cpu_seconds(&self) -> Result<f64> {
-        let stat = self.proc_file("stat")?;
-        Ok(stat.split(' ').skip(13).take(2).flat_map(str::parse::<f64>).sum::<f64>() / 100.0)
+        let threads = std::fs::read_dir(self.proc_path("task")?)?;
+        let times = threads.flatten().flat_map(|thread| std::fs::read_to_string(thread.path().join("schedstat")));
+        Ok(times.map(|text| number_after(&text, "")).sum::<Result<f64>>()? / 1e9)
     }
 }
 
