@@ -87,7 +87,7 @@ test_kept_dns() {
   done
   echo "ok: lictor-dns still answers without a quorum"
   reconnect
-  while_calling "a change of the servers' probe" guide Readiness
+  page=reference/kubernetes.md while_calling "a change of the servers' probe" guide Readiness
   await "three voters" voters 3
 }
 

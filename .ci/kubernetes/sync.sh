@@ -61,7 +61,7 @@ test_second_sync() {
   kubectl create service nodeport db --namespace shop --tcp=5432
   kubectl set selector service db --namespace shop app=web
   await "a NodePort has its nodes" prints '^10.255.0' resolve db-shop
-  guide "Without the chart"
+  page=reference/kubernetes.md guide "Without the chart"
   local sync=$!
   await "two nodes have one name" prints 'k8s-east.*k8s-sync' lictor catalog nodes -service=web-shop
   await "a refused Service is a trouble" prints 'shop/db: Permission denied' lictor troubles

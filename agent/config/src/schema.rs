@@ -267,7 +267,7 @@ const TABLE: &[Row] = rows! {
     "enable_script_checks" Boolean Works("false") "Allows [script checks](../security.md#script-checks) from files and from the HTTP API.";
     "enable_syslog" Boolean Works("false") "Also logs to syslog.";
     "encrypt" Text Works("") "[Gossip key](../security.md#encrypt-gossip): 16, 24 or 32 bytes in base64.";
-    "encrypt_verify_incoming" Boolean Works("true") "Refuses unencrypted gossip. Off while a cluster [moves to encryption](../security.md#secure-a-running-cluster).";
+    "encrypt_verify_incoming" Boolean Works("true") "Refuses unencrypted gossip. Off while a cluster [moves to encryption](certificates.md#secure-a-running-cluster).";
     "encrypt_verify_outgoing" Boolean Works("true") "Encrypts outgoing gossip. Off in the first step of a move to encryption.";
     "experiments" Texts Irrelevant("") "Experimental features.";
     "gossip_lan.gossip_interval" Duration Unused("200ms") "Interval between gossip messages.";
@@ -336,7 +336,7 @@ const TABLE: &[Row] = rows! {
     "ports.dns" Number Works("8600") "Port for DNS; -1 disables it.";
     "ports.expose_max_port" Number Works("21755") "The last port for the exposed checks of proxies.";
     "ports.expose_min_port" Number Works("21500") "The first such port; 0 assigns none.";
-    "ports.grpc" Number Works("-1") "Port for gRPC, on which [Envoy](../mesh.md#run-envoy) is configured; 8502 under `-dev`.";
+    "ports.grpc" Number Works("-1") "Port for gRPC, on which [Envoy](../envoy.md) is configured; 8502 under `-dev`.";
     "ports.grpc_tls" Number Works("-1") "Port for gRPC with TLS; 8503 on servers.";
     "ports.http" Number Works("8500") "Port for HTTP; -1 disables it.";
     "ports.https" Number Works("-1") "Port for HTTPS.";

@@ -184,7 +184,7 @@ kinds! {
         "A server cannot save its [automatic backup](../backup.md#automatic-backups), or the leader finds that of the [snapshot agent](../backup.md#scheduled-backups) overdue."
         "For a server's own backups, free some space on its disk. Otherwise start `lictor snapshot agent`, or read its log. If that is no longer wanted, run `lictor kv delete consul-snapshot/lock`.";
     MeshRoot "mesh-root" Warning "Mesh CA certificate expires"
-        "The leader finds the [root of the mesh](../mesh.md#replace-the-root-ca) in the last tenth of its lifetime, or expired. It is critical if it is not valid."
+        "The leader finds the [root of the mesh](../mesh-ca.md) in the last tenth of its lifetime, or expired. It is critical if it is not valid."
         "An intermediate CA is renewed once Vault, or the primary datacenter, responds again. Replace a root with `lictor connect ca set-config -config-file=FILE`. Proxies refuse all certificates of an expired CA.";
     AuthMethodToken "auth-method-token" Warning "Token of an auth method expires"
         "The token with which a [Kubernetes auth method](../access-control.md#logins) verifies logins expires within 30 days. It is critical on the last day, and afterwards."
@@ -232,7 +232,7 @@ kinds! {
         "All monitors refuse a check, for its address or its kind."
         "These checks keep their last status; `lictor check votes` lists them. Correct the check, or add its address to `monitor.allow`.";
     EnvoyRejection "envoy-rejection" Warning "Envoy rejects its configuration"
-        "Envoy [rejects a resource](proxies.md#rejected-configuration), or a [gRPC client](../mesh.md#use-xds-without-the-mesh) does."
+        "Envoy [rejects a resource](proxies.md#rejected-configuration), or a [gRPC client](xds.md) does."
         "Correct the named entry, or provide the port or file that Envoy lacks. The agent resends the configuration \
          automatically.";
     MeshDenial "mesh-denial" Critical "Unsupported setting denies traffic"
@@ -257,7 +257,7 @@ kinds! {
         "The primary datacenter has reverted to an earlier state. Run `lictor acl token delete -accessor-id=ID` for each token that \
          should stay revoked. The remaining tokens are reported for a day.";
     Vault "vault" Warning "Vault cannot sign certificates"
-        "The leader cannot use [Vault](../mesh.md#keep-the-root-in-vault). It is critical if the signing certificate expires within `LeafCertTTL`."
+        "The leader cannot use [Vault](../mesh-ca.md#keep-the-root-in-vault). It is critical if the signing certificate expires within `LeafCertTTL`."
         "Start or unseal Vault. If it refuses the credentials, correct their policy, or give new ones with `lictor connect ca set-config -config-file=FILE`. The leader retries automatically.";
     Bridge "bridge" Critical "Bridge to Consul"
         "The [bridge to Consul](../migration.md#repair-the-bridge) has had a problem for 5 s."
@@ -286,7 +286,7 @@ kinds! {
         "Too many checks run until they time out. Remove the checks of unresponsive targets, or shorten their \
          timeouts. For monitored checks, run more than three monitors to spread the load.";
     XdsToken "xds-token" Warning "Invalid xDS client token"
-        "The token of a [gRPC client](../mesh.md#use-xds-without-the-mesh), or of an Envoy outside the mesh, was deleted or has expired."
+        "The token of a [gRPC client](xds.md), or of an Envoy outside the mesh, was deleted or has expired."
         "Its token was deleted or has expired. Restart the client with a valid one. The agent's log names other such clients.";
     SettingOverridden "setting-overridden" Warning "Setting has no effect"
         "A server's `autopilot` block differs from the [stored settings](servers.md#intended-size)."

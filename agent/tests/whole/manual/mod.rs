@@ -19,11 +19,14 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::sync::Mutex;
 
-/// Time limit for the commands of one page. The tour takes about 15 s.
+/// Time limit for the commands of one page. The tour takes about 25 s.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
+/// The pages that start their own agents.
+const TOURS: [&str; 2] = ["docs/tour.md", "docs/reference/local-cluster.md"];
+
 /// The pages whose subject a development agent lacks.
-const SECURE_ONLY: &[&str] = &["docs/access-control.md", "docs/mesh.md"];
+const SECURE_ONLY: &[&str] = &["docs/access-control.md", "docs/mesh.md", "docs/routing.md"];
 
 /// Commands of a page, with the output that is shown below them.
 struct Block {
@@ -259,15 +262,16 @@ async fn paste(folder: &Path, network: &Network, blocks: &[Block]) -> String {
 
 #[tokio::test]
 #[ignore = "needs curl, dig and python3: install them, and pass --ignored"]
-async fn the_tour_does_what_it_says() {
-    let folder = Folder::new("tour");
-    let mut blocks = blocks(&page("docs/tour.md"));
-    assert!(blocks.len() > 10, "the tour is where it is looked for");
-    // It shows all that is printed.
-    for block in &mut blocks {
-        block.shown.get_or_insert_default();
+async fn the_tours_do_what_they_say() {
+    for tour in TOURS {
+        let mut blocks = blocks(&page(tour));
+        assert!(blocks.len() >= 10, "{tour} has its blocks");
+        // It shows all that is printed.
+        for block in &mut blocks {
+            block.shown.get_or_insert_default();
+        }
+        check(Folder::new("tour").path(), &blocks).await;
     }
-    check(folder.path(), &blocks).await;
 }
 
 #[tokio::test]
@@ -281,17 +285,15 @@ async fn the_pages_work_with_a_development_agent() {
 async fn the_pages_work_in_a_secure_cluster() {
     check_pages("secure", Block::secure_agent, &[]).await;
 
-    // The tour's first and last block start and stop its own agent.
-    let mut blocks =
-        blocks(page("docs/tour.md").split("\n## ").find(|section| section.starts_with("One agent")).unwrap());
+    // The tour's first block starts its own agent, and only that one has a chat.
+    let mut blocks = blocks(page(TOURS[0]).split_once("\n## Be told of it").unwrap().0);
     blocks[0] = Block::secure_agent();
-    blocks.pop();
     check(Folder::new("secure-tour").path(), &blocks).await;
 }
 
 /// Runs each page that has no test of its own, with a new agent.
 async fn check_pages(label: &str, agent: fn() -> Block, skipped: &[&str]) {
-    let skipped = [skipped, &["docs/tour.md", "docs/migration.md"]].concat();
+    let skipped = [skipped, &TOURS, &["docs/migration.md"]].concat();
     for name in pages().into_iter().filter(|name| !skipped.contains(&name.as_str())) {
         let mut blocks = blocks(&page(&name));
         if !blocks.is_empty() {

@@ -108,7 +108,7 @@ impl Caller {
 impl Mesh {
     /// Runs the configuration of the guide.
     async fn plain_envoy(&self, agent: &Agent, host: u8, token: &str) -> Envoy {
-        let guide = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/mesh.md")).unwrap();
+        let guide = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/xds.md")).unwrap();
         let ip = self.secure.cluster.ip(host);
         let config = guide.split("```").find_map(|block| block.strip_prefix("yaml")).unwrap().replace("SECRET", token);
         let config = config.replace("127.0.0.1, port_value: 8502", &format!("{}, port_value: 8502", agent.ip));

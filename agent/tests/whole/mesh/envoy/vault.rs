@@ -49,7 +49,7 @@ impl Vault {
         let vault = Self { child, address: format!("https://{address}"), dir, http };
         until("Vault", async || vault.unseal_key()).await;
         let policy =
-            include_str!("../../../../../docs/mesh.md").split("```vault\n").nth(1).unwrap().split("```").next();
+            include_str!("../../../../../docs/mesh-ca.md").split("```vault\n").nth(1).unwrap().split("```").next();
         vault.post("sys/policies/acl/lictor", json!({"policy": policy})).await;
         vault
     }
