@@ -10,6 +10,7 @@ import http.server
 import json
 import shutil
 import socketserver
+import subprocess
 import sys
 import tempfile
 import threading
@@ -29,6 +30,7 @@ from cluster import (
     SERVERS,
     Client,
     Cluster,
+    TrainingError,
     address,
     retry,
 )
@@ -138,8 +140,37 @@ def train_proxies(cluster: Cluster) -> None:
         retry(functools.partial(call_once, port))
         repeat(workload.call, [Client(caller, port=port) for _ in range(4)], count)
     repeat(workload.call_by_name, [Client(caller, port=19004) for _ in range(4)], 4000)
+    train_gateway(cluster)
     for name in ("admin", "shop", "stock", "orders"):
         cluster.stop(name)
+
+
+def train_gateway(cluster: Cluster) -> None:
+    """Publishes the service `stock`. The visitor is curl, since Python has no client for HTTP/2."""
+    host = address(CLIENTS[0])
+    agent = [f"-http-addr={host}:{PORTS['http']}", f"-token={MANAGEMENT_TOKEN}"]
+    files = [f"-cert={cluster.directory}/dc1-server-consul-0.pem", f"-key={cluster.directory}/dc1-server-consul-0-key.pem"]
+    cluster.run("gateway", "init", *agent, "-http-port=19080", "-https-port=19443", *files)
+    cluster.run("gateway", "publish", *agent, "stock", "localhost")
+    cluster.spawn("edge", "gateway", "run", *agent, f"-bind={host}", "-drain=0s", "-grace=1s")
+    (cluster.directory / "upload").write_bytes(bytes(300_000))
+
+    def visit(count: int, *options: str) -> None:
+        route = ["--noproxy", "*", "--cacert", "consul-agent-ca.pem", "--connect-to", f"::{host}:19443"]
+        headers = [part for header in workload.BROWSER_HEADERS for part in ("--header", header)]
+        url = f"https://localhost/items/[1-{count}]?fields=state"
+        command = ["curl", "--disable", "--no-progress-meter", "--fail", "--fail-early", *route, *headers, *options, url]
+        if subprocess.run(command, cwd=cluster.directory, stdout=subprocess.DEVNULL, check=False).returncode:
+            raise TrainingError("a request through the gateway has failed: see edge.log")
+
+    retry(functools.partial(visit, 1))
+    for protocol in ("--http1.1", "--http2"):
+        parallel = [protocol, "--parallel", "--parallel-max", "4"]
+        visit(8000, *parallel)
+        visit(1000, *parallel, "--data", "item=7&count=2")
+        visit(100, protocol, "--data-binary", "@upload")
+    visit(300, "--http1.1", "--header", "Connection: close")
+    cluster.stop("edge")
 
 
 def train_restore(cluster: Cluster) -> None:

@@ -26,6 +26,14 @@ WATCHES = (
     "/v1/kv/settings/billing?recurse",
 )
 RECORD_TYPES = {"A": 1, "PTR": 12, "TXT": 16, "AAAA": 28, "SRV": 33}
+BROWSER_HEADERS = (
+    "User-Agent: Mozilla/5.0 (Windows NT 10.0; Win64; x64; rv:150.0) Gecko/20100101 Firefox/150.0",
+    "Accept-Language: fr,en;q=0.5",
+    "Accept-Encoding: gzip, br",
+    "Referer: https://localhost/items",
+    "Sec-Fetch-Mode: cors",
+    "Cookie: theme=dark; visit=5d41402abc4b2a76b9719d911017c592",
+)
 
 
 def node_address(node: int) -> str:
