@@ -130,6 +130,7 @@ function editorOf(kind, draft) {
     toStored: () => toStored(kind, draft),
     read: async (object) =>
       idOf(object) && (draft.original || draft.sent) ? fetchAclObject(kind, idOf(object)) : absent,
+    deletionNote: kind === 'token' ? 'It would return with a new ID and a new secret.' : undefined,
     write: (object) => saveAclObject(kind, object),
     urlOf,
     describe: ({ grants, ExpirationTTL: expiry, ...texts }) => ({

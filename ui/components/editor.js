@@ -23,6 +23,7 @@ import { shortList, textLink } from './elements.js';
  * @typedef {object} Editor
  * @property {string} noun
  * @property {string} [savedMessage] By default, it names the noun.
+ * @property {string} [deletionNote] What differs if a deleted object is saved again.
  * @property {Record<string, Merger<any>>} [mergers] For the fields that are texts or sets.
  * @property {(item: any) => string} [describeItem] A row of a list, to show a conflict.
  * @property {string} cancelUrl
@@ -236,7 +237,7 @@ function conflictNote(editor, draft, stored) {
   return html(
     'div.note',
     html('p', { role: 'alert' }, event, isModified(draft) && ' Your edit is not saved.'),
-    stored && differences('conflict', describe(baseline), describe(theirs)),
+    stored ? differences('conflict', describe(baseline), describe(theirs)) : html('p', editor.deletionNote),
     html('div', questions),
     html('p', button(isModified(draft) || !stored ? 'Keep my edit' : 'Show what is stored', keep)),
   );

@@ -24,6 +24,7 @@ import { JWT_NOTE, requiresJwt } from './intention-table.js';
 
 /** @import { HttpPermission, Intention } from '../api/types.js' */
 /** @import { Draft } from '../drafts.js' */
+/** @import { Merger } from '../merge.js' */
 /** @import { Plan } from './controls.js' */
 /** @import { Editor } from './editor.js' */
 
@@ -60,13 +61,7 @@ const EDITOR = {
   write: saveIntention,
   urlOf: () => pageUrl('intentions'),
   mergers: {
-    // A choice of Allow or Deny discards the other side's rows.
-    decision: (versions, choose, place) =>
-      (versions.slice(1).every(({ action }) => action === BY_REQUEST) ? mergeValues : mergeWhole)(
-        versions,
-        choose,
-        place,
-      ),
+    decision: mergeDecisions,
   },
   describeItem: (item) => {
     if (item?.rows) {
@@ -183,6 +178,18 @@ function toRow(original) {
   const [path, methods] = [conditions[pathField] ?? '', conditions.Methods?.join(', ') ?? ''];
   // A merge knows a row by its first field.
   return { path, pathField, methods, action: original.Action, original };
+}
+
+/**
+ * Allow and Deny discard the other side's rows, so only two lists of rows merge by parts.
+ * @type {Merger<Decision>}
+ */
+function mergeDecisions(versions, choose, place) {
+  if (versions.slice(1).some(({ action }) => action !== BY_REQUEST)) {
+    return mergeWhole(versions, choose, place);
+  }
+  const lists = versions.map(({ rows }) => rows);
+  return { action: BY_REQUEST, rows: mergeValues([lists[0], lists[1], lists[2]], choose, 'permissions') };
 }
 
 /** @param {Decision} decision */

@@ -128,6 +128,7 @@ export function notFound(kind, name, subject = name) {
     return [
       html('h1', `${capitalize(kind)} ${name} is not visible`),
       mutedParagraph(`It does not exist, or ${aclToken ? 'this token may not read it' : 'reading it needs a token'}.`),
+      aclToken && kind !== 'node' && mutedParagraph('An instance needs both service:read and node:read.'),
       tokenForm(),
     ];
   }
