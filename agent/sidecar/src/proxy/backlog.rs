@@ -14,10 +14,6 @@ use std::task::{Context, Poll};
 
 /// The chunk size, in bytes, with many transfers. Below 16 KiB, since hyper doubles a buffer that a read fills.
 const SMALL_CHUNK: usize = 15 << 10;
-/// The chunk size, in bytes, with few transfers. It needs far fewer system calls.
-const LARGE_CHUNK: usize = 400 << 10;
-/// Maximum number of concurrent transfers at which large chunks are used.
-const LARGE_TRANSFERS_MAX: usize = 4;
 /// The minimum number of bytes charged for a chunk, since even a small one keeps a whole buffer allocated.
 const CHUNK_WEIGHT_MIN: usize = 1024;
 /// The smallest buffer of hyper, in bytes, which a chunk keeps allocated.
@@ -30,7 +26,12 @@ static TRANSFERS: AtomicUsize = AtomicUsize::new(0);
 
 /// How many bytes one read may return, and one writer may hold, at present.
 pub(super) fn chunk_max() -> usize {
-    if TRANSFERS.load(Relaxed) <= LARGE_TRANSFERS_MAX { LARGE_CHUNK } else { SMALL_CHUNK }
+    // Larger chunks need fewer system calls. Each tier takes at most about 2 MiB for its chunks.
+    match TRANSFERS.load(Relaxed) {
+        ..=4 => 400 << 10,
+        5..=32 => 63 << 10,
+        _ => SMALL_CHUNK,
+    }
 }
 
 /// What hyper has taken of one streamed body, and has not written yet.
