@@ -61,7 +61,8 @@ async fn accept<F: Future<Output = Result<()>> + Send>(
     let listener = socket.listen(4096)?;
     loop {
         let (socket, _) = listener.accept().await?;
-        let (handshake, serve) = (acceptor.accept(socket), serve.clone());
+        let handshake = acceptor.accept(socket);
+        let serve = serve.clone();
         tokio::spawn(async move { serve(handshake.await?).await });
     }
 }
@@ -108,9 +109,11 @@ impl Pool {
             None => Box::pin(self.open_http1()).await?,
         };
         let mut response = sender.send_request(request).await?;
-        match visitor.filter(|_| response.status() == StatusCode::SWITCHING_PROTOCOLS) {
-            Some(visitor) => _ = tokio::spawn(tunnel(visitor, Some(hyper::upgrade::on(&mut response)))),
-            None => self.idle.lock().map_err(|_| "poisoned")?.push(sender),
+        match visitor {
+            Some(visitor) if response.status() == StatusCode::SWITCHING_PROTOCOLS => {
+                tokio::spawn(tunnel(visitor, Some(hyper::upgrade::on(&mut response))));
+            }
+            _ => self.idle.lock().map_err(|error| error.to_string())?.push(sender),
         }
         Ok(response)
     }

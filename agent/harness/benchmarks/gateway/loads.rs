@@ -58,8 +58,8 @@ pub(crate) const LOADS: &[(&str, Load)] = &[
     ("a browser's page of 10 kB, HTTP/2", Load::Requests("-n10000 -c8 -m8", BROWSER, "/10000")),
     ("an empty response on a single connection", Load::Requests("--h1 -n5000 -c1", &[], "/0")),
     (
-        "a request on one of 10,000 connections",
-        Load::Requests("--h1 -n100000 -c10000 -r20 --rate-period=10ms --rps=1", &[], "/13"),
+        "a request on one of 9,000 connections",
+        Load::Requests("--h1 -n63000 -c9000 -r20 --rate-period=10ms --rps=1", &[], "/13"),
     ),
     ("a download of 1 MB, HTTP/1.1", Load::Requests("--h1 -n320 -c16", &[], "/1000000")),
     ("a download of 1 MB, HTTP/2", Load::Requests("-n320 -c4 -m4", &[], "/1000000")),

@@ -152,7 +152,8 @@ async fn start_services(cluster: &Cluster, agent: &Agent) -> Result<Vec<Process>
     instance::start((ip, 8080).into())?;
     let mut sidecars = Vec::new();
     for (port, suffix, protocol) in [(21000, "", "http"), (21001, "-rpc", "grpc")] {
-        let (direct, meshed) = (format!("web{suffix}"), format!("meshed{suffix}"));
+        let direct = format!("web{suffix}");
+        let meshed = format!("meshed{suffix}");
         for name in [&direct, &meshed] {
             write(cluster, agent, json!({"Kind": "service-defaults", "Name": name, "Protocol": protocol})).await?;
         }
@@ -186,7 +187,8 @@ async fn start_proxies(cluster: &Cluster, agent: &Agent) -> Result<Vec<Proxy>> {
         for host in (1..hosts).map(|number| format!("host{number}.example")).chain(["localhost".to_owned()]) {
             publish(cluster, agent, ip, &host, service).await?;
         }
-        let flags = format!("-gateway={} -http-addr={}:8500 -bind={ip} {flags}", gateway_name(ip), agent.ip);
+        let flags =
+            format!("-gateway={} -http-addr={}:8500 -bind={ip} -max-buffered=512 {flags}", gateway_name(ip), agent.ip);
         proxies.push(start(name, ip, &format!("{} gateway run {flags}", lictor()?.display())).await?);
     }
 

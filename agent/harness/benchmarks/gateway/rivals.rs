@@ -26,7 +26,7 @@ fn floor(name: &str, ip: Ipv4Addr, instance: Ipv4Addr) -> Result<String> {
 fn haproxy(_: &str, ip: Ipv4Addr, instance: Ipv4Addr) -> Result<String> {
     std::fs::write("both.pem", [std::fs::read(CHAIN)?, std::fs::read(KEY)?].concat())?;
     let config = format!(
-        "global\n nbthread 1\n maxconn 12000\n\
+        "global\n nbthread 1\n maxconn 12000\n no strict-limits\n\
          defaults\n mode http\n timeout connect 2s\n timeout client 60s\n timeout server 60s\n\
          frontend edge\n bind {ip}:{PORT} ssl crt both.pem alpn h2,http/1.1\n \
          http-request set-header X-Forwarded-For %[src]\n http-request set-header X-Forwarded-Proto https\n \
