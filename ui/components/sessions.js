@@ -57,7 +57,7 @@ export async function describeEnd(sessions, knownLocks = []) {
       `Ending the session ${name || id} ${keys.length ? `${effect}: ${listNames(keys)}` : 'affects no visible key'}.`,
       keys.length > 0 &&
         delay > 0 &&
-        `Because of its lock delay, nobody can take these locks for ${formatDuration(delay / 1e9)}.`,
+        `Because of its lock delay, these locks cannot be taken for ${formatDuration(delay / 1e9)}.`,
     ];
   });
   return [...effects, !isComplete && 'Not all keys could be read, so it may affect others.'];

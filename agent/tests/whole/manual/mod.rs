@@ -26,7 +26,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const TOURS: [&str; 2] = ["docs/tour.md", "docs/reference/local-cluster.md"];
 
 /// The pages whose subject a development agent lacks.
-const SECURE_ONLY: &[&str] = &["docs/access-control.md", "docs/mesh.md", "docs/routing.md"];
+const SECURE_ONLY: &[&str] = &["docs/access-control.md", "docs/mesh.md", "docs/routing.md", "docs/reference/xds.md"];
 
 /// Commands of a page, with the output that is shown below them.
 struct Block {

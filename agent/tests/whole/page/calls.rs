@@ -15,7 +15,8 @@ async fn edited_permissions_decide_and_failing_calls_lead_to_their_service() {
     let site = Site::new(&cluster, 1, &["-hcl=default_intention_policy = \"deny\""]).await;
     site.put("config", json!({"Kind": "service-defaults", "Name": "orders", "Protocol": "http"})).await;
     let sidecar = |name: &str, host, flags: &str| {
-        let (agent, ip) = (site.servers[0].ip, cluster.ip(host));
+        let agent = site.servers[0].ip;
+        let ip = cluster.ip(host);
         let own = format!("-http-addr={agent}:8500 -connect -name={name} -address={ip} -upstream-bind={ip}");
         Sidecar::start(&cluster, &format!("{own} -check=none -drain=0s {flags}"), &[])
     };
@@ -42,7 +43,7 @@ async fn edited_permissions_decide_and_failing_calls_lead_to_their_service() {
         .await;
 
     // Every fourth call gets 500.
-    let mut calls_show = async |browser: &mut super::Browser, text: &str| {
+    let calls_show = async |browser: &mut super::Browser, text: &str| {
         until(text, async || {
             for path in ["/flaky", "/"].repeat(4) {
                 status(path).await;

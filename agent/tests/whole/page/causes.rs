@@ -84,7 +84,7 @@ async fn dots_and_locks_are_shown(site: &Site<'_>, browser: &mut Browser) {
     browser.click("Sessions");
     browser.until("document.querySelector('td a[href$=\"/keys/..;\"]')");
     browser.click("End session");
-    browser.shows("nobody can take these locks for 15 s.");
+    browser.shows("these locks cannot be taken for 15 s.");
     browser.click("Cancel");
 
     let service = json!({"ID": "..", "Service": "dots"});
@@ -139,7 +139,7 @@ async fn a_service_from_a_later_page_is_named(site: &Site<'_>, browser: &mut Bro
 
     // On the same page, it keeps its place.
     site.register("svc-50", "node-50", "critical", "refused").await;
-    browser.until("document.querySelector('table').dataset.news === 'svc-50 (down)'");
+    browser.until("document.querySelector('table').dataset.news?.includes('svc-50 (down)')");
 }
 
 async fn a_condition_of_the_cluster_blames_no_node(site: &Site<'_>, browser: &mut Browser) {

@@ -50,7 +50,9 @@ async fn a_fleet_with_long_names_fits_on_a_screen() {
     inspect(&mut browser, "fleet", "and 7 more");
     browser.click("and 7 more");
     browser.until("main.querySelectorAll('.trouble:last-child .example').length === 10");
-    assert_eq!(browser.value("/compute.internal|serial/.test(main.innerText)"), false);
+    // Only the command of a remedy needs a node's whole name.
+    let text = "main.innerText.replace(/-node=\\S+/g, '')";
+    assert_eq!(browser.value(&format!("/compute.internal|serial/.test({text})")), false);
     browser.click("rack");
     browser.click("r1");
     rows_begin_with(&mut browser, &["ip-10-42-0-1", "ip-10-42-0-21"]);
