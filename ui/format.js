@@ -111,7 +111,7 @@ export function formatClockTime(time) {
  */
 export function describeMaintenance({ Notes: reason, Output: end }) {
   const localEnd = end?.replace(/\d{4}-\d\d-\d\dT[\d:]+Z/, (time) => formatClockTime(time));
-  return localEnd ? `${localEnd} (${reason})` : reason;
+  return localEnd ? `${reason} · ${localEnd}` : reason;
 }
 
 /**
