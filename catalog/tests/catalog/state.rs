@@ -330,13 +330,16 @@ fn maintenance_is_a_trouble_once_no_instance_is_left() {
     {
         scene.checked(text);
     }
+    scene.checked("pay on n4: ready passes");
     scene.maintain("n2", "cart", "deploy");
     assert_eq!(scene.wrong(), [""; 0]);
     scene.maintain("n1", "", "kernel");
-    scene.maintain("n1", "cart", "deploy");
     scene.checked("pay on n1: ready fails");
+    assert_eq!(scene.wrong().len(), 1, "the check of an instance in maintenance is no trouble");
+    scene.maintain("n1", "cart", "deploy");
+    scene.checked("pay on n3: ready fails");
     let outage = r#"cart {"deploy", "kernel"}, 2 of 2: critical for 1 s"#;
-    assert_eq!(scene.wrong(), [outage, "ready of pay, 1 of 2: critical for 0 s"], "an outage comes first");
+    assert_eq!(scene.wrong(), [outage, "ready of pay, 1 of 3: critical for 0 s"], "an outage comes first");
     scene.apply(Command::Deregister(Deregister::Check("n2".into(), "_service_maintenance:cart".into())));
     assert_eq!(scene.wrong().len(), 1);
     let journal = scene.journal(Some(EventKind::Check), Some("n2"), 0);
