@@ -126,10 +126,9 @@ export function parseDnsName(text) {
     return undefined;
   }
   if (kind === 'addr') {
-    // A URL takes both kinds of address in hexadecimal, and gives them their usual form.
-    const address = URL.parse(
-      `http://${subject.length > 8 ? `[${subject.match(/.{4}/g)?.join(':')}]` : `0x${subject}`}`,
-    );
+    // A URL gives an IPv6 address its usual form.
+    const bytes = subject.match(/../g)?.map((byte) => Number.parseInt(byte, 16)) ?? [];
+    const address = urlOf(bytes.length > 4 ? `[${subject.match(/.{4}/g)?.join(':')}]` : bytes.join('.'));
     return { kind, datacenter: place, readings: [{ names: [address ? hostOf(address) : ''] }] };
   }
 

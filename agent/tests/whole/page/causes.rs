@@ -39,7 +39,7 @@ async fn maintenance_is_no_cause(site: &Site<'_>, browser: &mut Browser) {
     browser.press("Enter");
     browser.shows("Yes, drain it\nCancel");
     browser.press("Enter");
-    browser.shows("In maintenance: The drain ends at ");
+    browser.shows("no reason was provided. · The drain ends at ");
 
     report("api-1", "critical").await;
     site.open(browser, "");
