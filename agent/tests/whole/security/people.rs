@@ -257,9 +257,9 @@ async fn the_audit_log_names_a_person_once_and_says_what_it_cannot_see() {
     let since = || serde_json::from_str::<Value>(&company.admin(&["audit", "-format=json"]).1).unwrap()["Since"].take();
     let before = since();
     let address = format!("-address={}:8300", company.secure.servers[2].ip);
-    until("the removal", async || (company.admin(&["operator", "raft", "remove-peer", &address]).0 == 0).then_some(()))
-        .await;
     until("a shorter reach", async || {
+        // Until gossip finds the server failed, the leader may add it again.
+        company.admin(&["operator", "raft", "remove-peer", &address]);
         (since().as_str() > before.as_str() && company.admin(&["audit"]).0 == 0).then_some(())
     })
     .await;
