@@ -15,6 +15,7 @@ const SECTION = /^\[+[a-z][^\]]*\]+\s*$/i;
 /**
  * @typedef {object} Line
  * @property {string} text
+ * @property {string} [parent] The first line of the enclosing block.
  * @property {string} head Stands for the heads of the enclosing blocks.
  * @property {string} identity The text within its block, without indentation.
  * @property {string} name The same, up to the value.
@@ -41,9 +42,17 @@ export function describeLines(texts) {
     }
     open.forEach(({ line }) => (line.end = index + 1));
 
-    const head = open.at(-1)?.line.identity.slice(-MAX_COMPARED) ?? '';
+    const parent = open.at(-1)?.line;
+    const head = parent?.identity.slice(-MAX_COMPARED) ?? '';
     const name = content.match(NAME)?.[0] ?? content;
-    const line = { text, head, identity: `${head}\n${content}`, name: `${head}\n${name}`, end: index + 1 };
+    const line = {
+      text,
+      parent: parent?.text,
+      head,
+      identity: `${head}\n${content}`,
+      name: `${head}\n${name}`,
+      end: index + 1,
+    };
     open.push({ depth, line });
     return line;
   });

@@ -23,12 +23,19 @@ import { isEqual, keepLineEnds, splitLines } from './diff.js';
  */
 
 /**
- * @param {Conflict} conflict
+ * Takes the items of the side that has changed them, and asks if both have.
+ * @template T
+ * @param {T[][]} versions
  * @param {Chooser} choose
+ * @param {string} place
+ * @param {boolean} canJoin
  */
-function resolve(conflict, choose) {
-  const { mine, theirs } = conflict;
-  return { mine, theirs, both: [...theirs, ...mine] }[choose(conflict)];
+function mergeOrAsk(versions, choose, place, canJoin) {
+  const [base, mine, theirs] = versions;
+  if (!isDisputed(versions)) {
+    return isEqual(base, mine) ? theirs : mine;
+  }
+  return { mine, theirs, both: [...theirs, ...mine] }[choose({ place, mine, theirs, canJoin })];
 }
 
 /**
@@ -51,11 +58,7 @@ export function mergeValues(versions, choose, place) {
  * @type {Merger<any>}
  */
 export function mergeWhole(versions, choose, place) {
-  const [base, mine, theirs] = versions;
-  if (isDisputed(versions)) {
-    return resolve({ place, mine: listOf(mine), theirs: listOf(theirs), canJoin: false }, choose)[0];
-  }
-  return isEqual(base, mine) ? theirs : mine;
+  return mergeOrAsk(versions.map(listOf), choose, place, false)[0];
 }
 
 /** @param {unknown[]} versions */
@@ -113,8 +116,7 @@ export function mergeNamed(versions, choose, nameOf) {
   const [base, mine, theirs] = versions.map((members) => Map.groupBy(members, nameOf));
   return [...new Set([...mine.keys(), ...theirs.keys()])].flatMap((name) => {
     const members = [base, mine, theirs].map((groups) => groups.get(name) ?? []);
-    const conflict = { place: name, mine: members[1], theirs: members[2], canJoin: false };
-    return /** @type {T[]} */ (isDisputed(members) ? resolve(conflict, choose) : mergePart(members, choose, name));
+    return mergeOrAsk(members, choose, name, false);
   });
 }
 
@@ -271,16 +273,12 @@ function listMerger([base, ...sides], placeOf, toLine) {
  * @param {string} place
  */
 function mergePart(versions, choose, place) {
-  const [base, mine, theirs] = versions;
-  if (!isDisputed(versions)) {
-    return isEqual(base, mine) ? theirs : mine;
-  }
+  const [, mine, theirs] = versions;
   const items = /** @type {Record<string, unknown>[]} */ (versions.map(([item]) => item));
   const isOneObject = items.every(
     (item) => isRecord(item) && isEqual(Object.entries(item)[0], Object.entries(items[0])[0]),
   );
-  if (isOneObject) {
-    return [mergeFields(items, choose, place)];
-  }
-  return resolve({ place, mine, theirs, canJoin: mine.length > 0 && theirs.length > 0 }, choose);
+  return isOneObject && isDisputed(versions)
+    ? [mergeFields(items, choose, place)]
+    : mergeOrAsk(versions, choose, place, mine.length > 0 && theirs.length > 0);
 }

@@ -184,8 +184,12 @@ function describeRace({ Key: key }) {
 async function transact(operations) {
   /** @type {ApiResponse<TransactionResult>} */
   const response = await request('PUT', '/v1/txn', serializeJson(operations.map((operation) => ({ KV: operation }))));
-  const text = response.json?.Errors?.[0].What || response.text;
-  return { ...response, text: /index is stale/.test(text) ? describeRace(operations[0]) : text };
+  const error = response.json?.Errors?.[0];
+  const isRace = error?.What.includes('index is stale');
+  return {
+    ...response,
+    text: error && isRace ? describeRace(operations[error.OpIndex]) : error?.What || response.text,
+  };
 }
 
 /**

@@ -271,7 +271,7 @@
 /**
  * @typedef {object} TransactionResult
  * @property {{KV: KeyEntry}[] | null} Results
- * @property {{What: string}[] | null} Errors
+ * @property {{OpIndex: number, What: string}[] | null} Errors
  */
 
 /**

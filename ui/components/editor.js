@@ -1,6 +1,7 @@
 // What all editors share: fields that are bound to a draft, the save with its conflicts, and the list of unsaved drafts.
 
 import { invalidateQueries } from '../api/queries.js';
+import { describeLines } from '../align.js';
 import { diffLines, keepLineEnds, splitLines } from '../diff.js';
 import { html, inputValue } from '../dom.js';
 import { closeDraft, currentDraft, editsOf, isModified, otherDrafts, rebase, reconcile } from '../drafts.js';
@@ -42,6 +43,9 @@ const MIN_ROWS = 10;
 const MAX_ROWS = 28;
 /** @type {Record<Choice, string>} */
 const CHOICES = { mine: 'Mine', theirs: 'Theirs', both: 'Both' };
+
+/** @type {WeakMap<AnyDraft, {input: string, merged: unknown, conflicts: Conflict[]}>} A large text merges too slowly for each render. */
+const lastMerges = new WeakMap();
 
 /**
  * @template Stored, Fields
@@ -205,6 +209,39 @@ function preview({ describe }, { baseline, fields }) {
 }
 
 /**
+ * @param {AnyDraft} draft
+ * @param {Conflict} conflict
+ */
+function choiceOf(draft, conflict) {
+  return draft.choices.get(JSON.stringify(conflict)) ?? 'mine';
+}
+
+/**
+ * @template Stored, Fields
+ * @param {Editor<Stored, Fields>} editor
+ * @param {Draft<Stored, Fields>} draft
+ * @param {Fields} theirs
+ */
+function mergeDraft(editor, draft, theirs) {
+  const versions = /** @type {Record<string, unknown>[]} */ ([draft.baseline, draft.fields, theirs]);
+  const input = JSON.stringify([versions, [...draft.choices]]);
+  const last = lastMerges.get(draft);
+  if (last?.input === input) {
+    return last;
+  }
+  /** @type {Conflict[]} */
+  const conflicts = [];
+  /** @param {Conflict} conflict */
+  const choose = (conflict) => {
+    conflicts.push(conflict);
+    return choiceOf(draft, conflict);
+  };
+  const merge = { input, merged: mergeFields(versions, choose, '', editor.mergers), conflicts };
+  lastMerges.set(draft, merge);
+  return merge;
+}
+
+/**
  * @template Stored, Fields
  * @param {Editor<Stored, Fields>} editor
  * @param {Draft<Stored, Fields>} draft
@@ -214,17 +251,13 @@ function conflictNote(editor, draft, stored) {
   const { noun, describe } = editor;
   const { original, baseline } = draft;
   const theirs = draft.toFields(stored);
-  /** @type {Content[]} */
-  const questions = [];
-  /** @param {Conflict} conflict */
-  const choose = (conflict) => {
-    const key = JSON.stringify(conflict);
-    const choice = draft.choices.get(key) ?? 'mine';
-    questions.push(question(editor, conflict, choice, (chosen) => draft.choices.set(key, chosen)));
-    return choice;
-  };
-  const versions = /** @type {Record<string, unknown>[]} */ ([baseline, draft.fields, theirs]);
-  const merged = stored && original ? mergeFields(versions, choose, '', editor.mergers) : draft.fields;
+  const { merged, conflicts } =
+    stored && original ? mergeDraft(editor, draft, theirs) : { merged: draft.fields, conflicts: [] };
+  const questions = conflicts.map((conflict) =>
+    question(editor, conflict, choiceOf(draft, conflict), (chosen) =>
+      draft.choices.set(JSON.stringify(conflict), chosen),
+    ),
+  );
 
   const keep = () => {
     Object.assign(draft, { fields: structuredClone(merged), deleted: stored ? undefined : original });
@@ -275,12 +308,18 @@ function question({ describeItem = JSON.stringify }, { place, mine, theirs, canJ
 function differences(name, baseline, fields) {
   return Object.entries(editsOf({ baseline, fields })).map(([label, text]) => {
     const [before, after] = [baseline[label], text].map((version) => (version ? splitLines(version) : []));
-    const lines = diffLines(before, after).flatMap(({ start, removed, added }) => [
-      // Rules and settings repeat their lines, so an indented one needs the head of its block.
-      ...contextOf(before, start, removed[0] ?? added[0]).map((line) => ['span', `  ${line}`]),
-      ...removed.map((line) => ['del', `− ${line}`]),
-      ...added.map((line) => ['ins', `+ ${line}`]),
-    ]);
+    const [olds, news] = [before, after].map(describeLines);
+    let shift = 0;
+    const lines = diffLines(before, after).flatMap(({ start, removed, added }) => {
+      // Rules and settings repeat their lines, so a line needs the head of its block.
+      const { parent } = removed.length ? olds[start] : news[start + shift];
+      shift += added.length - removed.length;
+      return [
+        ...(parent ? [['span', `  ${parent}`]] : []),
+        ...removed.map((line) => ['del', `− ${line}`]),
+        ...added.map((line) => ['ins', `+ ${line}`]),
+      ];
+    });
     const { shown, more } = shortList(`${name} ${label}`, lines, MAX_DIFF_LINES);
     return html(
       'div.diff',
@@ -289,22 +328,6 @@ function differences(name, baseline, fields) {
       more,
     );
   });
-}
-
-/**
- * The nearest line before `position` that is indented less than `line`, if there is one.
- * @param {string[]} lines
- * @param {number} position
- * @param {string} line
- */
-function contextOf(lines, position, line) {
-  const indentation = line.search(/\S/);
-  for (let index = position - 1; indentation > 0 && index >= 0; index--) {
-    if (/\S/.test(lines[index].slice(0, indentation))) {
-      return [lines[index]];
-    }
-  }
-  return [];
 }
 
 /** Links to what is unsaved in other views. */
