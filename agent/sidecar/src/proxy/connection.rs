@@ -1,9 +1,10 @@
 //! Serves one HTTP connection of a client.
 //!
 //! hyper keeps at least 16 KiB of buffers for an HTTP/1 connection. So that thousands of idle connections cost little,
-//! only a limited number stays with hyper. Any other socket is taken back after each response, and handed over again
-//! when the next request arrives.
+//! only a limited number of busy ones stays with hyper. Any other socket is taken back after each response, and handed
+//! over again when the next request arrives.
 
+use super::batch::BatchedSocket;
 use super::body::{Body, BodyError, NextFrame};
 use super::connections::{Owner, SETTLE_TIME, Undelivered};
 use super::errors::StreamReset;
@@ -31,10 +32,10 @@ use std::convert::Infallible;
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
 use std::net::IpAddr;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
@@ -47,6 +48,8 @@ const CANCELLED_MAX: usize = 10_000;
 const LINGER_TIME: Duration = Duration::from_secs(5);
 /// The delay before a request whose client has gone is cancelled. In HTTP/2, cancelling discards unread data.
 const CANCEL_DELAY: Duration = Duration::from_secs(1);
+/// How long a connection keeps its permit for hyper's buffers, so that one which has become idle leaves it to a busy one.
+const PERMIT_TIME: Duration = Duration::from_secs(1);
 const READ_SIZE: usize = 8 << 10;
 /// The memory of hyper's buffers and tables for one connection, in bytes.
 const HTTP1_COST: usize = 16 << 10;
@@ -100,6 +103,8 @@ pub(super) async fn serve_socket(
             has_request = closing => has_request,
         };
         if !has_request {
+            // As hyper does: TLS needs its alert, and a plain close could reset the end of the last response.
+            let _ = Box::pin(tokio::time::timeout(LINGER_TIME, client.shutdown())).await;
             return;
         }
     }
@@ -146,20 +151,25 @@ async fn serve_http2(mut client: Socket, routing: Routing, owner: &Owner) {
         builder.max_pending_accept_reset_streams(CANCELLED_MAX).max_local_error_reset_streams(None);
     }
 
-    let mut connection = builder.serve_connection(TokioIo::new(&mut client), service);
+    let client = Mutex::new(client);
+    let socket = BatchedSocket(&client);
+    let mut connection = builder.serve_connection(TokioIo::new(socket), service);
     let mut is_closing = false;
     let served = std::future::poll_fn(|context| {
         if owner.is_closing() && !std::mem::replace(&mut is_closing, true) {
             Pin::new(&mut connection).graceful_shutdown();
         }
-        Pin::new(&mut connection).poll(context)
+        // An error concerns only this client.
+        let has_ended = Pin::new(&mut connection).poll(context).is_ready();
+        let has_failed = matches!(socket.poll_send(context), Poll::Ready(Err(_)));
+        if has_ended || has_failed { Poll::Ready(()) } else { Poll::Pending }
     });
-    // An error concerns only this client.
-    let _ = served.await;
+    served.await;
     drop(connection);
 
     // Keep reading: the client acknowledges the last responses, and a closed socket would reply with a reset.
     if is_closing {
+        let mut client = client.into_inner().unwrap_or_else(PoisonError::into_inner);
         client.discard_input().await;
     }
 }
@@ -167,8 +177,13 @@ async fn serve_http2(mut client: Socket, routing: Routing, owner: &Owner) {
 /// Serves HTTP/1 requests. Returns the socket once it is idle and has no permit from `buffers`, or `None` if the
 /// connection has ended or become a tunnel.
 async fn serve_http1(mut client: Socket, routing: &Routing, buffers: &Semaphore, owner: &Owner) -> Option<Socket> {
-    let permit = buffers.try_acquire().ok();
     let activity = Arc::clone(&client.activity);
+    // Many connections have only one request.
+    let permit = if activity.has_had_request.load(Relaxed) { buffers.try_acquire().ok() } else { None };
+    let mut expiry = pin!(tokio::time::sleep(PERMIT_TIME));
+    let mut may_stay = |context: &mut Context<'_>| {
+        permit.is_some() && !owner.is_closing() && expiry.as_mut().poll(context).is_pending()
+    };
     let address = client.address;
     if let Some(escaped) = escape_target(&client.unread) {
         client.unread = escaped.into();
@@ -199,7 +214,7 @@ async fn serve_http1(mut client: Socket, routing: &Routing, buffers: &Semaphore,
     let mut connection = builder.serve_connection(TokioIo::new(client), service).with_upgrades();
     let end = std::future::poll_fn(|context| match Pin::new(&mut connection).poll(context) {
         Poll::Ready(result) => Poll::Ready(Some(result)),
-        Poll::Pending if (permit.is_none() || owner.is_closing()) && activity.is_idle() => Poll::Ready(None),
+        Poll::Pending if activity.is_idle() && !may_stay(context) => Poll::Ready(None),
         Poll::Pending => Poll::Pending,
     });
     let end = end.await;
@@ -228,8 +243,9 @@ async fn serve_http1(mut client: Socket, routing: &Routing, buffers: &Semaphore,
         return None;
     }
 
-    // hyper may have read the beginning of the next request.
+    // hyper may have read the beginning of the next request, or the empty lines that some clients send after a body.
     client.unread = [read_buf, std::mem::take(&mut client.unread)].concat().into();
+    client.unread.advance(client.unread.iter().take_while(|byte| b"\r\n".contains(byte)).count());
     Some(client)
 }
 
@@ -487,6 +503,8 @@ impl AsyncWrite for Socket {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
+        let result = Pin::new(&mut self.stream).poll_shutdown(context);
+        self.set_blocked(result.is_pending());
+        result
     }
 }

@@ -5,7 +5,7 @@
 //!
 //! `connection` reads an HTTP request, `router` picks its upstream, `forward` tries instances, and `endpoint` pools
 //! their connections. At `-http-proxy`, `names` finds the upstream by the name in the request. `headers`, `body` and
-//! `trailers` pass the message on, `backlog` bounds its memory, and `exchange` reports how it ended. For TCP, `tcp`
+//! `trailers` pass the message on, `backlog` bounds its memory, `batch` joins HTTP/2 frames, and `exchange` reports how it ended. For TCP, `tcp`
 //! connects to an instance and `relay` copies the bytes. A `stream` is plain,
 //! or uses the mesh's mutual TLS (`tls`).
 //!
@@ -16,6 +16,7 @@
 //! At a gateway, `visitors` bounds what clients can cost, and `dialing` keeps them from the ports of its machine.
 
 mod backlog;
+mod batch;
 mod body;
 mod connection;
 mod connections;
@@ -83,7 +84,7 @@ use tokio::sync::{Semaphore, oneshot};
 use visitors::{VisitorLimits, Visitors};
 
 const BACKLOG: u32 = 4096;
-/// HTTP/1 connections per listener that keep their buffers while they are idle.
+/// HTTP/1 connections per listener that keep their buffers between requests.
 pub(crate) const BUFFERED_MAX: usize = 256;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 

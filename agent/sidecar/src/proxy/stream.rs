@@ -5,7 +5,7 @@ use super::connections::{Connections, ExitGuard};
 use super::endpoint::Endpoint;
 use super::link::Link;
 use super::visitors::MeteredSocket;
-use std::io::{self, ErrorKind, IoSlice};
+use std::io::{self, ErrorKind, IoSlice, Write as _};
 use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
@@ -22,6 +22,18 @@ const TLS_BUFFER_MAX: usize = 64 << 10;
 /// The most output that rustls may buffer at present, in bytes.
 pub(super) fn tls_buffer_max() -> usize {
     chunk_max().min(TLS_BUFFER_MAX)
+}
+
+/// Applies the present limit to the buffer for output, and returns the writer into it.
+fn limit_buffer(stream: &mut TlsStream<MeteredSocket>) -> rustls::Writer<'_> {
+    fn limit<Side>(connection: &mut rustls::ConnectionCommon<Side>) -> rustls::Writer<'_> {
+        connection.set_buffer_limit(Some(tls_buffer_max()));
+        connection.writer()
+    }
+    match stream {
+        TlsStream::Client(stream) => limit(stream.get_mut().1),
+        TlsStream::Server(stream) => limit(stream.get_mut().1),
+    }
 }
 
 pub(crate) struct Stream {
@@ -101,6 +113,10 @@ impl Stream {
         }
     }
 
+    pub(super) const fn has_tls(&self) -> bool {
+        matches!(self.transport, Transport::Tls(_))
+    }
+
     /// Whether the TLS handshake has selected HTTP/2.
     pub(super) fn has_negotiated_http2(&self) -> bool {
         matches!(&self.transport, Transport::Tls(stream) if stream.get_ref().1.alpn_protocol() == Some(b"h2"))
@@ -115,15 +131,19 @@ impl Stream {
         }
     }
 
+    /// Adds data to the buffer of TLS, which the next flush sends. Returns how much has fitted, which is 0 without TLS.
+    pub(super) fn enqueue(&mut self, slices: &[IoSlice<'_>]) -> usize {
+        let Transport::Tls(stream) = &mut self.transport else { return 0 };
+        self.link.iter().for_each(|link| link.note_write());
+        // An ordinary write reports the same error.
+        limit_buffer(stream).write_vectored(slices).unwrap_or(0)
+    }
+
     fn writer(&mut self) -> Pin<&mut (dyn AsyncWrite + Unpin)> {
         match &mut self.transport {
             Transport::Plain(stream) => Pin::new(stream),
             Transport::Tls(stream) => {
-                let limit = Some(tls_buffer_max());
-                match &mut **stream {
-                    TlsStream::Client(stream) => stream.get_mut().1.set_buffer_limit(limit),
-                    TlsStream::Server(stream) => stream.get_mut().1.set_buffer_limit(limit),
-                }
+                limit_buffer(stream);
                 Pin::new(&mut **stream)
             }
         }

@@ -360,3 +360,12 @@ async fn grpc_keeps_its_trailers_and_gets_errors_as_a_status() {
     assert_eq!(response.headers()["grpc-status"], "14");
     assert!(response.headers()["grpc-message"].to_str().unwrap().ends_with("none is registered"));
 }
+
+#[tokio::test]
+async fn an_empty_line_after_a_request_does_not_hide_the_next_one() {
+    let (address, requests) = scripted(&[OK, OK]);
+    let mut client = connect(Protocol::Http, &[address]).await;
+    assert!(exchange(&mut client, &format!("{POST}\r\n")).await.ends_with("ok"));
+    assert!(exchange(&mut client, "GET /<a> HTTP/1.1\r\nhost: h\r\n\r\n").await.ends_with("ok"));
+    assert!(requests.lock().unwrap()[1].starts_with("GET /%3Ca%3E "));
+}

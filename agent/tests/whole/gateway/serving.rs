@@ -5,9 +5,30 @@ use crate::support::cluster::{is_in_namespaces, until, write};
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
 use std::net::Ipv4Addr;
+use std::sync::Arc;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 
 fn json_of(text: &str) -> Value {
     serde_json::from_str(text.rsplit("\r\n\r\n").next().unwrap()).unwrap_or_else(|_| panic!("{text}"))
+}
+
+async fn an_idle_connection_ends_with_an_alert(site: &Site) {
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add(site.ca.der().clone()).unwrap();
+    let builder = rustls::ClientConfig::builder_with_provider(lictor_pki::provider().into());
+    let config = builder.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots);
+    let connector = tokio_rustls::TlsConnector::from(Arc::new(config.with_no_client_auth()));
+    let socket = TcpStream::connect((site.agent.ip, HTTPS)).await.unwrap();
+    let mut stream = connector.connect(SHOP.try_into().unwrap(), socket).await.unwrap();
+
+    stream.write_all(format!("HEAD / HTTP/1.1\r\nhost: {SHOP}\r\n\r\n").as_bytes()).await.unwrap();
+    let mut response = Vec::new();
+    while !response.ends_with(b"\r\n\r\n") {
+        response.push(stream.read_u8().await.unwrap());
+    }
+    stream.shutdown().await.unwrap();
+    assert_eq!(stream.read_to_end(&mut response).await.unwrap(), 0, "rustls fails at an end without `close_notify`");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -28,6 +49,7 @@ async fn visitors_reach_published_services_in_every_protocol() {
     )
     .await;
     let gateway = site.run("-access-log").await;
+    an_idle_connection_ends_with_an_alert(&site).await;
 
     for builder in [site.visitor(), site.visitor().http1_only()] {
         let client = builder.build().unwrap();
