@@ -6,6 +6,7 @@ use super::names::Name;
 use super::names::gateway::{self, VisitorError};
 use super::private::PrivateConnection;
 use super::stream::Stream;
+use super::threads;
 use super::tls::Peer;
 use super::visitors::{REQUEST_COST, Wait};
 use super::{CONNECTION_WINDOW, HEADER_BYTES_MAX, KeepAlive, STREAM_WINDOW};
@@ -29,6 +30,7 @@ use lictor_runtime::net::request_first::RequestFirst;
 use lictor_runtime::os::socket::limit_unsent;
 use lictor_runtime::os::{clock, exhaustion};
 use socket2::{SockRef, TcpKeepalive};
+use std::collections::{HashMap, HashSet};
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 use std::pin::Pin;
@@ -84,9 +86,6 @@ pub(crate) struct Endpoint {
     pub(super) connector: Arc<Connector>,
     removal: Mutex<Option<Removal>>,
     pool: Mutex<Pool>,
-    /// Locked while an HTTP/2 connection is opened, so that concurrent requests share the result. Holds the time and
-    /// cause of the last failure.
-    opening: tokio::sync::Mutex<Option<(Instant, String)>>,
 }
 
 /// A running `-removal-timeout`.
@@ -100,6 +99,10 @@ struct Removal {
 /// Returns the instance's current `SETTINGS_MAX_CONCURRENT_STREAMS`, or 0 if it is unknown.
 type StreamLimit = Box<dyn Fn() -> usize + Send + Sync>;
 
+/// Locked while a thread opens an HTTP/2 connection, so that its concurrent requests share the result. Holds the time and
+/// cause of the last failure.
+type Opening = tokio::sync::Mutex<Option<(Instant, String)>>;
+
 struct IdleConnection {
     sender: http1::SendRequest<Body>,
     since: Instant,
@@ -107,12 +110,30 @@ struct IdleConnection {
     thread: ThreadId,
 }
 
+struct Http2Connection {
+    /// Each stream in progress holds a reference.
+    sender: Arc<http2::SendRequest<Body>>,
+    limit: StreamLimit,
+    /// As in [`IdleConnection`].
+    thread: ThreadId,
+}
+
+impl Http2Connection {
+    fn has_room(&self) -> bool {
+        let limit = match (self.limit)() {
+            0 => STREAMS_MAX,
+            known => known.min(STREAMS_MAX),
+        };
+        !self.sender.is_closed() && Arc::strong_count(&self.sender) <= limit
+    }
+}
+
 #[derive(Default)]
 struct Pool {
     /// HTTP/1 connections, oldest first.
     idle: Vec<IdleConnection>,
-    /// HTTP/2 connections with their stream limits. Each stream in progress holds a reference to the sender.
-    multiplexed: Vec<(Arc<http2::SendRequest<Body>>, StreamLimit)>,
+    multiplexed: Vec<Http2Connection>,
+    openings: HashMap<ThreadId, Arc<Opening>>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -200,13 +221,7 @@ impl Sender {
 
 impl Endpoint {
     pub(crate) fn new(address: Address, connector: Arc<Connector>) -> Self {
-        Self {
-            address,
-            connector,
-            removal: Mutex::default(),
-            pool: Mutex::default(),
-            opening: tokio::sync::Mutex::default(),
-        }
+        Self { address, connector, removal: Mutex::default(), pool: Mutex::default() }
     }
 
     pub(crate) fn has_tls(&self) -> bool {
@@ -261,7 +276,7 @@ impl Endpoint {
             return Some(Sender::Private(connection, owner.clone()));
         }
         let mut pool = self.pool();
-        let thread = std::thread::current().id();
+        let thread = threads::current();
         // A connection may still be sending the body of its last request.
         let position = pool.idle.iter().rposition(|idle| idle.thread == thread && idle.sender.is_ready())?;
         let is_usable = is_repeatable
@@ -270,16 +285,10 @@ impl Endpoint {
     }
 
     fn reuse_http2(&self) -> Option<Sender> {
-        let has_room = |(sender, limit): &&(Arc<_>, StreamLimit)| {
-            Arc::strong_count(sender)
-                <= match limit() {
-                    0 => STREAMS_MAX,
-                    known => known.min(STREAMS_MAX),
-                }
-        };
+        let thread = threads::current();
         let pool = self.pool();
-        let open = pool.multiplexed.iter().filter(|(sender, _)| !sender.is_closed()).find(has_room);
-        open.map(|(sender, _)| Sender::Http2(Arc::clone(sender)))
+        let open = pool.multiplexed.iter().find(|connection| connection.thread == thread && connection.has_room());
+        open.map(|connection| Sender::Http2(Arc::clone(&connection.sender)))
     }
 
     pub(super) async fn open(self: &Arc<Self>, version: Version, limit: Duration) -> Result<Sender, ConnectError> {
@@ -297,7 +306,7 @@ impl Endpoint {
             Sender::Http1(sender) if !sender.is_closed() => {
                 let mut pool = self.pool();
                 if pool.idle.len() < IDLE_MAX {
-                    pool.idle.push(IdleConnection { sender, since: clock::now(), thread: std::thread::current().id() });
+                    pool.idle.push(IdleConnection { sender, since: clock::now(), thread: threads::current() });
                 }
             }
             Sender::Private(connection, owner) => {
@@ -307,15 +316,15 @@ impl Endpoint {
         }
     }
 
-    /// Closes the connections that have been idle for too long. One HTTP/2 connection stays open.
+    /// Closes the connections that have been idle for too long. One HTTP/2 connection of each thread stays open.
     pub(crate) fn close_idle(&self) {
         let now = clock::now();
         let mut pool = self.pool();
         let limit = self.connector.options.keep_alive.idle_timeout();
         pool.idle.retain(|idle| !idle.sender.is_closed() && now.since(idle.since) < limit);
-        let mut is_first = true;
-        pool.multiplexed.retain(|(sender, _)| {
-            !sender.is_closed() && (std::mem::take(&mut is_first) || Arc::strong_count(sender) > 1)
+        let mut threads = HashSet::new();
+        pool.multiplexed.retain(|Http2Connection { sender, thread, .. }| {
+            !sender.is_closed() && (threads.insert(*thread) || Arc::strong_count(sender) > 1)
         });
     }
 
@@ -390,7 +399,8 @@ impl Endpoint {
 
     async fn open_http2(self: &Arc<Self>, connect_timeout: Duration) -> io::Result<Sender> {
         let started = clock::now();
-        let mut failure = self.opening.lock().await;
+        let opening = Arc::clone(self.pool().openings.entry(threads::current()).or_default());
+        let mut failure = opening.lock().await;
         if let Some(sender) = self.reuse_http2() {
             return Ok(sender);
         }
@@ -437,7 +447,9 @@ impl Endpoint {
         }
 
         let sender = Arc::new(sender);
-        self.pool().multiplexed.push((Arc::clone(&sender), Box::new(limit)));
+        let connection =
+            Http2Connection { sender: Arc::clone(&sender), limit: Box::new(limit), thread: threads::current() };
+        self.pool().multiplexed.push(connection);
         Ok(Sender::Http2(sender))
     }
 }

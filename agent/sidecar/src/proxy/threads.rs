@@ -4,6 +4,7 @@
 use std::io;
 use std::num::NonZeroUsize;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::thread::ThreadId;
 use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
@@ -16,6 +17,12 @@ pub(super) fn start() -> io::Result<(Handle, oneshot::Sender<()>)> {
     let (stop, stopped) = oneshot::channel();
     std::thread::Builder::new().name("proxy".to_owned()).spawn(move || runtime.block_on(stopped))?;
     Ok((handle, stop))
+}
+
+/// The ID of this thread, without the reference count of [`std::thread::current`].
+pub(super) fn current() -> ThreadId {
+    thread_local!(static ID: ThreadId = std::thread::current().id());
+    ID.with(|id| *id)
 }
 
 /// The additional proxy threads, which take turns with the accepting thread at serving new connections.
