@@ -8,7 +8,7 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, alg_id};
 use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SigningKey};
-use rustls::{InconsistentKeys, SignatureAlgorithm};
+use rustls::{InconsistentKeys, SignatureAlgorithm, SignatureScheme};
 use std::fmt;
 use std::sync::Arc;
 use x509_parser::prelude::FromDer as _;
@@ -83,28 +83,32 @@ impl PrivateKey {
     /// # Errors
     /// [`KeyError::Unsupported`].
     pub fn from_der(key: &PrivateKeyDer<'_>) -> Result<Self, KeyError> {
-        if let Some(pkcs8) = reencoded!(p256, key) {
-            return Self::with_ring(pkcs8, Some(256));
+        // Most keys need no other encoding, which takes far longer than a signature.
+        if let PrivateKeyDer::Pkcs8(pkcs8) = key
+            && let Ok(key) = Self::with_ring(pkcs8.secret_pkcs8_der().to_vec())
+        {
+            return Ok(key);
         }
-        if let Some(pkcs8) = reencoded!(p384, key) {
-            return Self::with_ring(pkcs8, Some(384));
+        if let Some(pkcs8) = reencoded!(p256, key).or_else(|| reencoded!(p384, key)) {
+            return Self::with_ring(pkcs8);
         }
         if let Some(pkcs8) = reencoded!(p521, key) {
             let signer = secp521r1::Key::from_pkcs8(&pkcs8).ok_or(KeyError::Unsupported)?;
             return Ok(Self { pkcs8, kind: ("ec", 521), signer: Arc::new(signer) });
         }
         match key {
-            PrivateKeyDer::Pkcs1(key) => Self::with_ring(rsa_pkcs8(key.secret_pkcs1_der()), None),
-            key => Self::with_ring(key.secret_der().to_vec(), None),
+            PrivateKeyDer::Pkcs1(key) => Self::with_ring(rsa_pkcs8(key.secret_pkcs1_der())),
+            _ => Err(KeyError::Unsupported),
         }
     }
 
-    fn with_ring(pkcs8: Vec<u8>, curve_bits: Option<u32>) -> Result<Self, KeyError> {
+    fn with_ring(pkcs8: Vec<u8>) -> Result<Self, KeyError> {
         let signer = any_supported_type(&PrivateKeyDer::Pkcs8(pkcs8[..].into())).or(Err(KeyError::Unsupported))?;
         let kind = match signer.algorithm() {
             SignatureAlgorithm::RSA => rsa_bits(&*signer).map(|bits| ("rsa", bits)),
             SignatureAlgorithm::ED25519 => Some(("ed25519", 256)),
-            _ => curve_bits.map(|bits| ("ec", bits)),
+            _ if signer.choose_scheme(&[SignatureScheme::ECDSA_NISTP256_SHA256]).is_some() => Some(("ec", 256)),
+            _ => Some(("ec", 384)),
         };
         Ok(Self { pkcs8, kind: kind.ok_or(KeyError::Unsupported)?, signer })
     }
