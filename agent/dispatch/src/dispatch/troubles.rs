@@ -76,7 +76,8 @@ pub(super) async fn complete<H: Host>(host: &H, call: &Call, route: &'static Rou
     let Ok(stored) = serde_json::from_slice(&reply.body) else {
         return Reply::text(500, "the server's list of troubles cannot be read: upgrade this agent");
     };
-    let troubles = [merge(known, stored, announced), gaps].concat();
+    let mut troubles = merge(known, stored, announced);
+    troubles.extend(gaps);
     reply.body(wire::shown(&troubles, http::pretty(host.facts(), call)))
 }
 
