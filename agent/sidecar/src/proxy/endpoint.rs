@@ -441,7 +441,7 @@ impl Endpoint {
         let deadline = clock::now() + SETTINGS_WAIT;
         while limit() == 0 && clock::now() < deadline {
             if sender.is_closed() {
-                return Err(io::Error::other("it does not speak HTTP/2"));
+                return Err(io::Error::other("it has closed the connection at once, or does not speak HTTP/2"));
             }
             tokio::time::sleep(SETTINGS_POLL_INTERVAL).await;
         }

@@ -202,15 +202,18 @@ async fn balance(
     loop {
         let is_repeatable = retries.is_some() || request.method().is_idempotent();
         let id = lease.id;
-        let copy = if is_repeatable { copy_of(&request) } else { None };
+        // In HTTP/2, an instance may refuse a request without processing it, as when it ends the connection.
+        let copy = if is_repeatable || request.version() == Version::HTTP_2 { copy_of(&request) } else { None };
         let Attempt { result, unsent, reused } =
             attempt(lease, request, &mut upgrade, limit, forwarding.idle_timeout, owner).await;
 
         let is_transient = match (&result, retries) {
+            (Err(ForwardError::Refused(_)), _) => true,
+            _ if !is_repeatable => false,
             (Ok(response), Some(retries)) => retries.covers(response.status(), response.headers()),
             (Ok(response), None) => matches!(response.status().as_u16(), 502..=504),
             (Err(ForwardError::Broken { .. }), _) => retries.is_none_or(|retries| retries.on_reset),
-            (Err(failure), _) => matches!(failure, ForwardError::Refused(_)),
+            (Err(_), _) => false,
         };
         let delivery = if unsent.is_some() { Delivery::NotSent } else { Delivery::Sent };
         sends += usize::from(delivery == Delivery::Sent);

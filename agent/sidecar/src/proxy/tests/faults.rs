@@ -239,6 +239,7 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
 // The types of frames.
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
+const RST_STREAM: u8 = 3;
 const SETTINGS: u8 = 4;
 const GOAWAY: u8 = 7;
 
@@ -273,6 +274,23 @@ async fn a_goaway_without_an_error_does_not_complete_a_body() {
     let mut body = response.await.unwrap().into_body();
     upload.send_data("go away".into(), true).unwrap();
     assert_eq!(body.data().await.unwrap().unwrap_err().reason(), Some(h2::Reason::INTERNAL_ERROR));
+}
+
+#[tokio::test]
+async fn a_post_is_repeated_only_if_its_stream_was_refused() {
+    let address = raw_http2_instance(|kind, stream| match (kind, stream) {
+        (HEADERS, 3) => frame(RST_STREAM, 0, stream, &u32::from(h2::Reason::REFUSED_STREAM).to_be_bytes()),
+        (HEADERS, 7) => frame(RST_STREAM, 0, stream, &u32::from(h2::Reason::CANCEL).to_be_bytes()),
+        (HEADERS, _) => frame(HEADERS, 5, stream, b"\x89"),
+        _ => Vec::new(),
+    });
+    let mut client = raw_http2_client(proxy(Protocol::Http, &[address]).0).await;
+    let mut results = Vec::new();
+    for _ in 0..3 {
+        let response = client.send_request(grpc_request("").map(drop), true).unwrap().0.await;
+        results.push(response.map(|response| response.status().as_u16()).map_err(|error| error.reason()));
+    }
+    assert_eq!(results, [Ok(204), Ok(204), Err(Some(h2::Reason::CANCEL))]);
 }
 
 #[tokio::test]
