@@ -71,7 +71,9 @@ for lictor_candidate in "$(dirname -- "${{BASH_SOURCE:-$0}}")" {original} secure
   fi
 done
 {CA}"${{lictor_operator:?the directory has moved, so read this file with bash}}"/{ca}
-{TOKEN}"$lictor_operator/{MANAGEMENT_TOKEN}")""#
+{TOKEN}"$lictor_operator/{MANAGEMENT_TOKEN}")"
+# The file of a login would take precedence.
+unset CONSUL_HTTP_TOKEN_FILE"#
     ))
 }
 

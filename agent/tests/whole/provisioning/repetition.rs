@@ -83,7 +83,10 @@ fn the_variables_follow_a_moved_folder() {
     write(&earlier.join("operator/env"), lines);
     succeed(&earlier, &["renew"]);
     let check = |shell: &str, dir: &Path, name: &str| {
-        let script = format!(r#"set -eu; . "{name}/operator/env"; cd /; echo "$CONSUL_CACERT $CONSUL_HTTP_TOKEN""#);
+        let script = format!(
+            r#"set -eu; CONSUL_HTTP_TOKEN_FILE=login; . "{name}/operator/env"; cd /
+            echo "$CONSUL_CACERT ${{CONSUL_HTTP_TOKEN_FILE-$CONSUL_HTTP_TOKEN}}""#
+        );
         let output = Command::new(shell).args(["-c", &script]).current_dir(dir).output().unwrap();
         let ca = dir.join(name).join("operator/consul-agent-ca.pem");
         assert_eq!(String::from_utf8(output.stdout).unwrap(), format!("{} {token}", ca.display()), "{shell}");
