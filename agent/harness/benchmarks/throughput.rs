@@ -1,5 +1,5 @@
 //! Requests per second at the leader and at a client agent of a secure cluster (TLS, default deny) with three durable
-//! servers: the first table of `docs/performance.md`. Needs `wrk` and `dnsperf`, and takes about three minutes.
+//! servers: the first table of `docs/reference/measurements.md`. Needs `wrk` and `dnsperf`, and takes about three minutes.
 //!
 //! `cargo build --release && cargo run --release --example throughput [OTHER]`; with the path of another binary, such as Consul,
 //! both take turns, and the output has a chart of their ratios.
