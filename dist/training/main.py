@@ -159,7 +159,8 @@ def train_gateway(cluster: Cluster) -> None:
         route = ["--noproxy", "*", "--cacert", "consul-agent-ca.pem", "--connect-to", f"::{host}:19443"]
         headers = [part for header in workload.BROWSER_HEADERS for part in ("--header", header)]
         url = f"https://localhost/items/[1-{count}]?fields=state"
-        command = ["curl", "--disable", "--no-progress-meter", "--fail", "--fail-early", *route, *headers, *options, url]
+        quiet = ["--silent", "--no-progress-meter"]
+        command = ["curl", "--disable", *quiet, "--fail", "--fail-early", *route, *headers, *options, url]
         if subprocess.run(command, cwd=cluster.directory, stdout=subprocess.DEVNULL, check=False).returncode:
             raise TrainingError("a request through the gateway has failed: see edge.log")
 
