@@ -40,9 +40,15 @@ fn program() -> Option<PathBuf> {
 impl Browser {
     pub fn start(profile: &Path) -> Self {
         let program = program().expect("Chromium must be on PATH");
+        let is_root = std::fs::metadata("/proc/self").is_ok_and(|own| own.uid() == 0);
         // The browser reads orders at 3 and answers at 4.
         let mut command = Command::new("sh");
-        command.args(["-c", "exec \"$0\" \"$@\" 3<&0 4>&1 </dev/null >/dev/null 2>&1"]).arg(program).args([
+        command.args(["-c", "exec \"$0\" \"$@\" 3<&0 4>&1 </dev/null >/dev/null 2>&1"]);
+        if is_root {
+            // The browser would raise its priority, and take the CPU from the agents of all other tests.
+            command.args(["setpriv", "--bounding-set=-sys_nice", "--inh-caps=-sys_nice"]);
+        }
+        command.arg(program).args([
             "--headless=new",
             "--remote-debugging-pipe",
             "--disable-gpu",
@@ -51,13 +57,15 @@ impl Browser {
             "--disable-background-networking",
             "--disable-component-update",
             "--disable-sync",
+            // The pages of the address bar take more than a second of CPU time to load.
+            "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup,PreloadTopChromeWebUI",
             "--disable-dev-shm-usage",
             "--no-proxy-server",
             "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*",
             "--lang=en",
         ]);
         command.arg(format!("--user-data-dir={}", profile.display()));
-        if std::fs::metadata("/proc/self").is_ok_and(|own| own.uid() == 0) {
+        if is_root {
             // It does not start as root otherwise.
             command.arg("--no-sandbox");
         }

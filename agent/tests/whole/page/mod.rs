@@ -53,7 +53,7 @@ fn browser(cluster: &Cluster) -> Browser {
     browser
 }
 
-/// Waits for a text, checks the rules that hold for all views, and saves screenshots in the target directory.
+/// Waits for a text, checks the rules that hold for all views, and saves screenshots in `LICTOR_SCREENSHOTS`, if set.
 fn inspect(browser: &mut Browser, name: &str, text: &str) {
     browser.shows(text);
     browser.until("document.querySelectorAll('h1').length === 1 && !document.querySelector('.bone')");
@@ -61,13 +61,13 @@ fn inspect(browser: &mut Browser, name: &str, text: &str) {
     if browser.value("!window.axe") == true {
         browser.value(&format!("{}\n;0", axe()));
     }
-    let pictures = Path::new(env!("CARGO_TARGET_TMPDIR")).join("page");
-    std::fs::create_dir_all(&pictures).unwrap();
     for (look, size, dark) in
         [("phone", (320, 720), true), ("dark", DESKTOP_SIZE, true), ("light", DESKTOP_SIZE, false)]
     {
         browser.set_viewport(size, dark);
-        browser.screenshot(&pictures.join(format!("{name}-{look}.png")));
+        if let Some(directory) = std::env::var_os("LICTOR_SCREENSHOTS") {
+            browser.screenshot(&Path::new(&directory).join(format!("{name}-{look}.png")));
+        }
         browser.until(&format!("document.documentElement.scrollWidth <= {}", size.0));
         assert_eq!(browser.value(OVERLAPS), json!([]), "{name}, {look}");
         if size == DESKTOP_SIZE {
