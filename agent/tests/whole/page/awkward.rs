@@ -104,7 +104,7 @@ async fn every_view_holds_awkward_data() {
         ("sessions", "sessions", "End session"),
         ("intentions", "intentions", "deny (it requires a JWT"),
         ("intention", &format!("intentions/edit?source={}&destination=pay", long("source")), "this intention denies"),
-        ("changes", "changes?kind=nonsense", "pay (pay-2) on"),
+        ("changes", "changes?kind=nonsense&since=24h", "pay (pay-2) on"),
         ("cluster", "cluster", "servers are healthy"),
         ("tokens", "access/tokens", "policy-0123"),
         ("policies", "access/policies", "policy-0123"),
@@ -160,7 +160,7 @@ fn search_finds_the_exact_name_first(site: &Site<'_>, browser: &mut Browser) {
 }
 
 fn changes_explain_themselves(site: &Site<'_>, browser: &mut Browser) {
-    site.open(browser, "changes?kind=check");
+    site.open(browser, "changes?kind=check&since=24h");
     browser.shows(&format!("pay (pay-2) on {NODE}: check “ready” is critical: refused"));
     for event in ["entered", "left"] {
         browser.shows(&format!("orders ({}) on lictor-shared {event} maintenance: debugging", SHARED_IDS[1]));

@@ -71,7 +71,7 @@ async fn readers_find_what_they_came_for() {
         ("nodes", "nodes", env!("CARGO_PKG_VERSION")),
         ("node", "nodes/shop-3", "without an agent"),
         ("keys", "dc1/kv/config/web/workers/edit", "Changed"),
-        ("changes", "changes", "<img src=x>"),
+        ("changes", "changes?since=24h", "<img src=x>"),
         ("cluster", "cluster", "servers are healthy"),
         ("not-found", "services/nope", "Service nope not found"),
         ("no-matches", "services?q=nope", "No services match the filter"),
