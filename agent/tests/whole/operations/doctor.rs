@@ -199,7 +199,9 @@ async fn everyday_mistakes_are_named() {
     for (node, condition) in reported {
         until(&format!("{condition} of {node}"), async || site.lists(node, condition).await.then_some(())).await;
     }
-    let narrow = format!("-token={}", site.secure.token("one", r#"node "server3" { policy = "read" }"#).await);
+    // Not a server, which reports a trouble of its own on a busy machine.
+    site.secure.admin_request("PUT", "/v1/catalog/register", json!({"Node": "other", "Address": "10.0.0.1"})).await;
+    let narrow = format!("-token={}", site.secure.token("one", r#"node "other" { policy = "read" }"#).await);
     assert_eq!(doctor(Some(&no_agent), &[&narrow]).0, 3, "its own condition is hidden");
     let metrics = site.secure.send_request(&no_dns, &site.secure.root, "GET", "/v1/agent/metrics", Value::Null).await.1;
     assert!(metrics.contains("\"dns-token\""), "{metrics}");
