@@ -159,10 +159,13 @@ def train_gateway(cluster: Cluster) -> None:
         route = ["--noproxy", "*", "--cacert", "consul-agent-ca.pem", "--connect-to", f"::{host}:19443"]
         headers = [part for header in workload.BROWSER_HEADERS for part in ("--header", header)]
         url = f"https://localhost/items/[1-{count}]?fields=state"
-        quiet = ["--silent", "--no-progress-meter"]
-        command = ["curl", "--disable", *quiet, "--fail", "--fail-early", *route, *headers, *options, url]
-        if subprocess.run(command, cwd=cluster.directory, stdout=subprocess.DEVNULL, check=False).returncode:
-            raise TrainingError("a request through the gateway has failed: see edge.log")
+        quiet = ["--no-progress-meter", "--fail", "--fail-early"]
+        command = ["curl", "--disable", *quiet, *route, *headers, *options, url]
+        result = subprocess.run(
+            command, cwd=cluster.directory, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True, check=False
+        )
+        if result.returncode:
+            raise TrainingError(f"a request through the gateway has failed ({result.stderr.strip()}): see edge.log")
 
     retry(functools.partial(visit, 1))
     for protocol in ("--http1.1", "--http2"):
