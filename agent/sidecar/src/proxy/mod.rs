@@ -5,9 +5,9 @@
 //!
 //! `connection` reads an HTTP request, `router` picks its upstream, `forward` tries instances, and `endpoint` pools
 //! their connections. At `-http-proxy`, `names` finds the upstream by the name in the request. `headers`, `body` and
-//! `trailers` pass the message on, `backlog` bounds its memory, `batch` joins HTTP/2 frames, and `exchange` reports how it ended. For TCP, `tcp`
-//! connects to an instance and `relay` copies the bytes. A `stream` is plain,
-//! or uses the mesh's mutual TLS (`tls`).
+//! `trailers` pass the message on, `backlog` bounds its memory, `batch` joins HTTP/2 frames, and `exchange` reports how
+//! it ended. For TCP, `tcp` connects to an instance and `relay` copies the bytes. A `stream` is plain, or uses the
+//! mesh's mutual TLS (`tls`).
 //!
 //! `connections` tracks each connection until its last byte is delivered, so that an exit can wait for it. `idle`,
 //! `keep_alive` and `link` end connections that are unused or dead, and `private` keeps an authenticated one from being
