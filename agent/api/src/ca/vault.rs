@@ -182,8 +182,9 @@ impl Session<'_> {
         let token = self.auth("token/lookup-self", None).await?["data"].clone();
         let [left, life] = ["ttl", "creation_ttl"].map(|key| token[key].as_u64().unwrap_or(0));
         if token["renewable"] == true && left < life - life / 3 {
-            // Ignore a failed renewal: the token is still valid, and its expiry is reported elsewhere.
-            let _ = self.auth("token/renew-self", Some(json!({}))).await;
+            // Without an increment, Vault repeats the last one. A failure is ignored: the token is still valid, and its
+            // expiry is reported elsewhere.
+            let _ = self.auth("token/renew-self", Some(json!({"increment": life}))).await;
         }
         Ok(Self { token_life: (life > 0).then_some(Duration::from_secs(life)), ..self })
     }

@@ -68,6 +68,17 @@ impl Vault {
         serde_json::from_str(&text).unwrap_or_default()
     }
 
+    /// Shortens the rest of a token's life to an hour, and waits until its holder has extended it.
+    async fn expect_renewal(&self, token: &Value) {
+        let shortened = self.post("auth/token/renew", json!({"token": token, "increment": 3600})).await;
+        assert_eq!(shortened["auth"]["lease_duration"], 3600);
+        until("the renewal of the token", async || {
+            let found = self.post("auth/token/lookup", json!({"token": token})).await;
+            (found["data"]["ttl"].as_u64()? > 3600).then_some(())
+        })
+        .await;
+    }
+
     fn config(&self, key: &str, credentials: &Value) -> Value {
         json!({
             "Address": self.address, "CAFile": self.dir.join("vault-ca.pem"), "TLSServerName": "localhost",
@@ -133,11 +144,9 @@ async fn connections_survive_new_roots_a_move_to_vault_and_a_restart_of_the_agen
     let mut round_trip = until("a gRPC stream", async || grpc_stream(web.ip, UPSTREAM + 1).await).await;
     let mut stream = TcpStream::connect((web.ip, UPSTREAM)).await.unwrap();
 
-    // It would expire before the move back, unless it is renewed.
-    let token =
-        vault.post("auth/token/create", json!({"policies": ["lictor"], "period": "10s"})).await["auth"]["client_token"]
-            .clone();
-    let to_vault = json!({"Provider": "vault", "Config": vault.config("Token", &token)});
+    let token = vault.post("auth/token/create", json!({"policies": ["lictor"], "ttl": "24h"})).await;
+    let token = &token["auth"]["client_token"];
+    let to_vault = json!({"Provider": "vault", "Config": vault.config("Token", token)});
     let built_in =
         |kind, bits| json!({"Provider": "consul", "Config": {"PrivateKeyType": kind, "PrivateKeyBits": bits}});
     // A restarted agent renews its leaves.
@@ -147,6 +156,7 @@ async fn connections_survive_new_roots_a_move_to_vault_and_a_restart_of_the_agen
             match &config {
                 Some(config) => mesh.secure.put(&client, &mesh.secure.root, CONFIGURATION, config.clone()).await,
                 None => {
+                    vault.expect_renewal(token).await;
                     client.kill();
                     client.start();
                 }
