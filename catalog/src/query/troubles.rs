@@ -123,6 +123,13 @@ pub enum Cause {
 }
 
 impl Cause {
+    /// The service that has the problem; `None` for that of a node, a server or an agent.
+    #[must_use]
+    pub fn service(&self) -> Option<&str> {
+        let is_of_node = matches!(self, Self::Node(_) | Self::Server(..) | Self::Agent(..));
+        (!is_of_node).then(|| self.name())
+    }
+
     pub(super) fn name(&self) -> &str {
         match self {
             Self::Node(check) => &check.node,

@@ -8,7 +8,7 @@ use lictor_catalog::model::{Check, Condition, ConditionKind, Node, ServerState, 
 use lictor_catalog::query::{Cause, ServiceConsumer, Trouble};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 /// Maximum length of an output, in bytes.
@@ -117,24 +117,36 @@ impl WireTrouble {
 
     /// The catalog's troubles, each with the health of its service.
     pub fn list(troubles: &[Trouble]) -> Vec<Self> {
-        let is_listed = |trouble: &Trouble| !matches!(trouble.cause, Cause::Down { is_explained: true, .. });
-        let mut subjects = BTreeSet::new();
-        let mut list = Vec::new();
-        for trouble in troubles {
-            let mut shown = Self::of_trouble(trouble);
-            let subject = [&shown.kind, &shown.node, &shown.service].map(|name| folded(name).into_owned());
-            let is_first = is_listed(trouble) && subjects.insert(subject);
-            shown.add_affected(trouble, if is_first { usize::MAX } else { REPEATED_MAX });
-            list.push(shown);
-        }
-
-        let services = ServiceHealth::of_services(list.iter().filter(|trouble| trouble.kind == Self::SERVICE));
-        for trouble in list.iter_mut().filter(|trouble| trouble.kind == Self::SERVICE) {
-            if let Some(health) = services.get(&*folded(&trouble.service)) {
-                health.as_str().clone_into(&mut trouble.health);
+        let mut services = HashMap::with_capacity(troubles.len());
+        for Trouble { cause, status, .. } in troubles {
+            if let Some((service, health)) = cause.service().zip(ServiceHealth::of_cause(cause, *status)) {
+                let worst = services.entry(folded(service)).or_insert(health);
+                *worst = health.max(*worst);
             }
         }
-        list.into_iter().zip(troubles).filter(|(_, trouble)| is_listed(trouble)).map(|(listed, _)| listed).collect()
+
+        let mut subjects = HashSet::new();
+        let mut list = Vec::with_capacity(troubles.len());
+        for trouble in
+            troubles.iter().filter(|trouble| !matches!(trouble.cause, Cause::Down { is_explained: true, .. }))
+        {
+            let Trouble { cause, status, since_ms, touches, asked_by } = trouble;
+            let health = match cause.service() {
+                Some(service) => services.get(&*folded(service)).copied(),
+                None => ServiceHealth::of_cause(cause, *status),
+            };
+            let mut shown = Self {
+                status: status.as_str().to_owned(),
+                since: since_ms.map(rfc3339).unwrap_or_default(),
+                health: health.map_or("", ServiceHealth::as_str).to_owned(),
+                ..Self::of_cause(trouble)
+            };
+            let lists_all = touches.len().max(asked_by.len()) <= REPEATED_MAX
+                || subjects.insert([&shown.node, &shown.service].map(|name| folded(name).into_owned()));
+            shown.add_affected(trouble, if lists_all { usize::MAX } else { REPEATED_MAX });
+            list.push(shown);
+        }
+        list
     }
 
     /// A condition that the agent on `node` has found. An empty detail is one that the reader may not see.
@@ -332,15 +344,6 @@ impl WireTrouble {
                     ..Self::default()
                 }
             }
-        }
-    }
-
-    fn of_trouble(trouble @ Trouble { cause, status, since_ms, .. }: &Trouble) -> Self {
-        Self {
-            status: status.as_str().to_owned(),
-            since: since_ms.map(rfc3339).unwrap_or_default(),
-            health: ServiceHealth::of_cause(cause, *status).map_or("", ServiceHealth::as_str).to_owned(),
-            ..Self::of_cause(trouble)
         }
     }
 
