@@ -8,12 +8,12 @@ use crate::acl::Authorizer;
 use crate::model::{Check, ServiceName, Status, folded};
 use crate::store::{Misses, Outage, ProxiedInstance, Store};
 use std::cell::LazyCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
 /// One trouble for each service whose instances are all critical. `listed` holds the service troubles found so far.
 pub(super) fn of_critical_services(store: &Store, listed: &[Trouble], permissions: &dyn Authorizer) -> Vec<Trouble> {
-    let explained: BTreeSet<_> = listed
+    let explained: HashSet<_> = listed
         .iter()
         .filter(|trouble| lists_all_instances(trouble))
         .map(|trouble| folded(trouble.cause.name()))

@@ -12,7 +12,7 @@ use crate::model::{
 };
 use crate::store::{Misses, PoolKey, Store};
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
 /// A current problem in the cluster: its cause, and what it affects.
@@ -179,9 +179,9 @@ pub(super) fn all(store: &Store, permissions: &dyn Authorizer) -> (Index, Vec<Tr
     of_services.extend(gateways::troubles(store, permissions));
 
     let is_outage = |trouble: &&Trouble| matches!(trouble.cause, Cause::Down { .. } | Cause::NoInstances { .. });
-    let down: BTreeSet<String> =
+    let down: HashSet<String> =
         of_services.iter().filter(is_outage).map(|trouble| folded(trouble.cause.name()).into_owned()).collect();
-    let mut troubles = Vec::new();
+    let mut troubles = Vec::with_capacity(of_services.len());
     for mut trouble in of_services {
         let name = folded(trouble.cause.name());
         let is_down = down.contains(&*name);
@@ -215,7 +215,7 @@ fn add_consumers(
     if troubles.is_empty() {
         return;
     }
-    let names: BTreeSet<_> = troubles.iter().map(|trouble| folded(trouble.cause.name())).collect();
+    let names: HashSet<_> = troubles.iter().map(|trouble| folded(trouble.cause.name())).collect();
     let lookups = store.dependencies.iter(store.time_ms()).chain(misses.values().flat_map(|misses| &misses.lookups));
     let consumers = attribute(store, lookups.filter(|[.., name]| names.contains(&**name)), &Uncounted(permissions));
     let consumers = BTreeMap::from_iter(consumers.into_iter().map(|(name, consumers)| (name, Arc::new(consumers))));
@@ -257,37 +257,51 @@ fn of_node(store: &Store, checks: &[&Arc<Check>], permissions: &dyn Authorizer) 
     checks.iter().map(trouble).collect()
 }
 
+/// A failing check of an instance or of its proxy.
+struct Failure<'a> {
+    /// The folded name of the instance's service.
+    service: Arc<str>,
+    check: &'a Arc<Check>,
+    instance: &'a Arc<Service>,
+    since_ms: Option<u64>,
+}
+
 /// One trouble for the checks of each name in each service.
 fn of_checks(store: &Store, checks: &[&Arc<Check>], permissions: &dyn Authorizer) -> Vec<Trouble> {
-    let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    let mut failures = Vec::with_capacity(checks.len());
     for check in checks {
         let Some(row) = store.service(&check.node, &check.service_id) else { continue };
         let instance = store.instance_behind(row);
         let service = instance.owner();
         if !is_stopped_on_purpose(store, row) && permissions.service_read(&service) {
-            groups.entry((service.folded(), &*check.name)).or_default().push((*check, instance));
+            let since_ms = since_ms(store, check);
+            failures.push(Failure { service: service.folded(), check, instance, since_ms });
         }
     }
-    let mut sizes = BTreeMap::new();
-    let troubles = groups.iter().filter_map(|((name, _), failures)| {
-        of_service(store, failures, *sizes.entry(name).or_insert_with(|| visible_size(store, name, permissions)))
+    failures.sort_by(|a, b| (&a.service, &a.check.name).cmp(&(&b.service, &b.check.name)));
+
+    let troubles = failures.chunk_by(|a, b| a.service == b.service).flat_map(|failures| {
+        let size = visible_size(store, &failures[0].service, permissions);
+        failures.chunk_by(|a, b| a.check.name == b.check.name).filter_map(move |group| of_service(store, group, size))
     });
     troubles.collect()
 }
 
-fn of_service(store: &Store, failures: &[(&Arc<Check>, &Arc<Service>)], of: usize) -> Option<Trouble> {
-    let (worst, instance) = failures.iter().max_by_key(|(check, _)| (check.status, Reverse(since_ms(store, check))))?;
-    let failing = with_nodes(store, failures.iter().map(|(_, instance)| *instance));
+fn of_service(store: &Store, failures: &[Failure<'_>], of: usize) -> Option<Trouble> {
+    let worst = failures.iter().max_by_key(|failure| (failure.check.status, Reverse(failure.since_ms)))?;
+    let failing = with_nodes(store, failures.iter().map(|failure| failure.instance));
     // `of` omits proxies whose instance is gone, but `failing` may include them.
     let of = of.max(failing.len());
-    let cause = Cause::Service { service: instance.owner(), check: Arc::clone(worst), failing, of };
-    Some(Trouble::new(cause, worst.status, since_ms(store, worst)))
+    let cause = Cause::Service { service: worst.instance.owner(), check: Arc::clone(worst.check), failing, of };
+    Some(Trouble::new(cause, worst.check.status, worst.since_ms))
 }
 
 /// Pairs instances with their nodes, without duplicates: several checks of one trouble may affect the same instance.
 fn with_nodes<'a>(store: &Store, instances: impl Iterator<Item = &'a Arc<Service>>) -> Vec<(Arc<Node>, Arc<Service>)> {
-    let distinct = BTreeMap::from_iter(instances.map(|row| ((folded(&row.node), folded(&row.id)), row)));
-    distinct.into_values().filter_map(|row| Some((Arc::clone(store.node(&row.node)?), Arc::clone(row)))).collect()
+    let mut distinct = Vec::from_iter(instances);
+    distinct.sort_by_cached_key(|row| (folded(&row.node), folded(&row.id)));
+    distinct.dedup_by(|a, b| Arc::ptr_eq(a, b));
+    distinct.into_iter().filter_map(|row| Some((Arc::clone(store.node(&row.node)?), Arc::clone(row)))).collect()
 }
 
 /// The unhealthy servers, except those whose node has failed, which is a trouble already.
