@@ -1,6 +1,6 @@
 //! `gateway init`: declares a gateway, and changes only what its flags name.
 
-use super::acme::CHALLENGE_PORT;
+use super::acme::{Automatic, CHALLENGE_PORT};
 use super::entries::{self, Draft, Entries, Plan, list};
 use super::error::GatewayError;
 use super::{route, selecting_flag, token};
@@ -66,8 +66,8 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     }
     let table = entries.table()?;
     output.stderr += &plain_hosts(&table);
-    if table.has_acme() && !table.listeners.contains_key(&CHALLENGE_PORT) {
-        output.stderr += "The CA connects to port 80 of each host, so a load balancer must lead that to the gateway.\n";
+    if table.has_acme() {
+        output.stderr += &acme_notes(&entries, &table);
     }
 
     let mut next = format!("lictor gateway run{}", selecting_flag(&entries.gateway));
@@ -166,6 +166,19 @@ pub(super) fn ports(table: &Table) -> String {
         format!("{protocol} on port {port}")
     });
     Vec::from_iter(ports).join(", ")
+}
+
+/// What may keep the gateway from getting automatic certificates, one line for each cause.
+fn acme_notes(entries: &Entries, table: &Table) -> String {
+    let obstacles = match Automatic::read(&entries.client, &entries.gateway, &[]) {
+        Ok(automatic) => automatic.obstacles(table),
+        Err(error) => vec![format!("whether the servers can store certificates was not checked: {error}")],
+    };
+    let mut notes: String = obstacles.iter().map(|obstacle| format!("Warning: {obstacle}\n")).collect();
+    if !table.listeners.contains_key(&CHALLENGE_PORT) {
+        notes += "The CA connects to port 80 of each host, so a load balancer must lead that to the gateway.\n";
+    }
+    notes
 }
 
 /// A note on the hosts that were published before TLS. They are not moved, since the certificate may not cover them.

@@ -41,6 +41,12 @@ async fn a_repeated_init_changes_only_what_it_names() {
     operator.check(&format!("gateway init -gateway=hand {files}"), 0, &[r#""hand" has HTTPS on port 443."#]);
     let references = &operator.read("api-gateway/hand").await["Listeners"][0]["TLS"]["Certificates"];
     assert_eq!([&references[0]["Name"], &references[1]["Name"]], ["own", "hand-certificate"]);
+    operator.check(
+        "gateway init -gateway=hand -acme -accept-terms",
+        0,
+        &["Warning: the CA needs a plain HTTP listener"],
+    );
+    assert!(!operator.check("gateway init -acme -accept-terms", 0, &["a load balancer"]).contains("Warning"));
 }
 
 #[tokio::test]
