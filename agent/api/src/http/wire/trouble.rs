@@ -53,7 +53,7 @@ pub struct WireTrouble {
     pub probably_asked_by: Vec<String>,
     /// The nodes from which unidentified callers look up this service.
     pub asked_from: Vec<String>,
-    /// How many names `Touches`, `AskedBy` and `AskedFrom` omit. The first trouble of the node or service lists all.
+    /// How many names `Touches`, `AskedBy` and `AskedFrom` omit. An earlier trouble of the node or service lists all.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub omitted: usize,
     /// The stable name of a condition, such as `disk-full`; empty for checks.
@@ -479,8 +479,11 @@ mod tests {
             )
         };
 
-        let list = WireTrouble::list(&[of_service("a"), of_node("a"), of_service("A"), of_node("a"), of_service("b")]);
+        let without_callers = Trouble { asked_by: Arc::default(), ..of_service("b") };
+
+        let troubles = [of_service("a"), of_node("a"), of_service("A"), of_node("a"), without_callers, of_service("b")];
+        let list = WireTrouble::list(&troubles);
         let counts = list.iter().map(|trouble| (trouble.asked_by.len() + trouble.touches.len(), trouble.omitted));
-        assert_eq!(Vec::from_iter(counts), [(50, 0), (50, 0), (20, 30), (20, 30), (50, 0)]);
+        assert_eq!(Vec::from_iter(counts), [(50, 0), (50, 0), (20, 30), (20, 30), (0, 0), (50, 0)]);
     }
 }
