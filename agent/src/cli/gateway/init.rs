@@ -175,7 +175,7 @@ fn acme_notes(entries: &Entries, table: &Table) -> String {
         Err(error) => vec![format!("whether the servers can store certificates was not checked: {error}")],
     };
     let mut notes: String = obstacles.iter().map(|obstacle| format!("Warning: {obstacle}\n")).collect();
-    if !table.listeners.contains_key(&CHALLENGE_PORT) {
+    if obstacles.is_empty() && !table.listeners.contains_key(&CHALLENGE_PORT) {
         notes += "The CA connects to port 80 of each host, so a load balancer must lead that to the gateway.\n";
     }
     notes
