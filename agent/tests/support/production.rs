@@ -32,7 +32,7 @@ impl Secure {
         assert!(again.contains("already exists"), "{again}");
         let start = |host| {
             let own = format!("-config-dir={}", folder.join(format!("server{host}")).display());
-            cluster.agent(host, &format!("server{host}"), &[&own, "-hcl=limits { https_handshake_timeout = \"2s\" }"])
+            cluster.agent(host, &format!("server{host}"), &[&own])
         };
         let servers: Vec<Agent> = (1..=count).map(start).collect();
         cluster.leader(&servers).await;

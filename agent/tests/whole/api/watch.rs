@@ -1,8 +1,7 @@
 //! The stream of changes, from the view of its clients.
 
-use crate::support::cluster::{Agent, Cluster, until};
+use crate::support::cluster::{Agent, Cluster, TIMEOUT, until};
 use serde_json::{Value, json};
-use std::time::Duration;
 
 /// A reader of server-sent events.
 struct Reader {
@@ -39,7 +38,7 @@ impl Reader {
                 self.text += std::str::from_utf8(&piece).unwrap();
             }
         };
-        let event = tokio::time::timeout(Duration::from_secs(10), next).await.expect("an event in time");
+        let event = tokio::time::timeout(TIMEOUT, next).await.expect("an event in time");
         let mut kind = String::new();
         let mut data = String::new();
         for line in event.lines() {

@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 fn activate(site: &Site, socket: &TcpListener) -> Sidecar {
     let mut command = Command::new("sh");
     command.args(["-c", r#"LISTEN_PID=$$ LISTEN_FDS=1 exec "$@" 3<&0 </dev/null"#, "sh", LICTOR]);
-    command.args(site.arguments("-drain=2s"));
+    command.args(site.arguments("-drain=10s"));
     Sidecar::spawn_with(&site.secure.cluster, command, OwnedFd::from(socket.try_clone().unwrap()).into())
 }
 

@@ -90,10 +90,10 @@ async fn a_session_lives_its_ttl_and_no_longer_when_that_is_configured() {
     let has_session = async |agent| cluster.json(agent, "/v1/session/list").await[0].is_object();
     let made = clock::now();
     // Only the setting can make the longer TTL end first. The simulator tests the exact time.
-    session(&cluster, &exact, r#"{"TTL":"7s","NodeChecks":[]}"#).await;
-    session(&cluster, &ordinary, r#"{"TTL":"6s","NodeChecks":[]}"#).await;
+    session(&cluster, &exact, r#"{"TTL":"16s","NodeChecks":[]}"#).await;
+    session(&cluster, &ordinary, r#"{"TTL":"15s","NodeChecks":[]}"#).await;
     until("its end", async || (!has_session(&exact).await).then_some(())).await;
     let lived = clock::now().since(made);
-    assert!(lived >= Duration::from_secs(7), "{lived:?}");
+    assert!(lived >= Duration::from_secs(16), "{lived:?}");
     assert!(has_session(&ordinary).await, "the shorter TTL has ended first");
 }

@@ -19,8 +19,8 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::sync::Mutex;
 
-/// Time limit for the commands of one page. The tour takes about 25 s.
-const TIMEOUT: Duration = Duration::from_secs(120);
+/// Time limit for the commands of one page. The tour takes about 25 s, and several times that on a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The pages that start their own agents.
 const TOURS: [&str; 2] = ["docs/tour.md", "docs/reference/local-cluster.md"];

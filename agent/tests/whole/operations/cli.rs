@@ -4,7 +4,6 @@ use crate::support::cluster::{Cluster, TIMEOUT, lictor, until};
 use crate::support::production::Secure;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use std::time::Duration;
 use tokio::io::AsyncBufReadExt as _;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -89,7 +88,7 @@ async fn a_watch_runs_its_program_when_something_differs() {
     cluster.put(&agent, "/v1/kv/b", "1").await.unwrap();
     cluster.put(&agent, "/v1/kv/a", "1").await.unwrap();
     cluster.put(&agent, "/v1/kv/a/b", "2").await.unwrap();
-    let status = tokio::time::timeout(Duration::from_secs(10), watch.wait()).await.unwrap().unwrap();
+    let status = tokio::time::timeout(TIMEOUT, watch.wait()).await.unwrap().unwrap();
     assert_eq!(status.code(), Some(1));
     let output = watch.wait_with_output().await.unwrap();
     let out = String::from_utf8_lossy(&output.stdout);

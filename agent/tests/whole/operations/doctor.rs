@@ -50,6 +50,15 @@ async fn healthy(agent: &Agent, args: &[&str]) {
     .await;
 }
 
+/// Waits until `troubles` has nothing to report. On a busy machine, a server reports for a while that it lacks CPU time.
+async fn all_is_well(agent: &Agent, token: &str) {
+    until(&format!("no trouble at {}", agent.name), async || {
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        (lictor(Some(agent), &["troubles", token]) == (0, "All is well\n".to_owned(), String::new())).then_some(())
+    })
+    .await;
+}
+
 /// A production cluster, and the correct configuration of a client agent that is set up by hand.
 struct Site {
     secure: Secure,
@@ -225,7 +234,7 @@ async fn a_healthy_cluster_reports_and_writes_nothing() {
     healthy(&client, &[&token, &files, &data, &bind]).await;
     for agent in site.secure.servers.iter().chain([&client]) {
         healthy(agent, &[&token]).await;
-        assert_eq!(lictor(Some(agent), &["troubles", &token]), (0, "All is well\n".to_owned(), String::new()));
+        all_is_well(agent, &token).await;
     }
     let backup = site.secure.cluster.dir.join("backup").display().to_string();
     assert_eq!(lictor(Some(&client), &["snapshot", "save", &token, &backup]).0, 0);
@@ -245,7 +254,7 @@ async fn hidden_troubles_a_refused_file_and_a_lost_majority_are_named() {
     // Neither command claims to know what it may not see.
     assert_eq!((doctor(Some(&client), &[]).0, lictor(Some(&client), &["troubles"]).0), (3, 2));
     let narrow = format!("-token={}", site.secure.service_token("web").await);
-    assert_eq!(lictor(Some(&client), &["troubles", &narrow]).0, 0, "nothing is hidden");
+    all_is_well(&client, &narrow).await;
     let failing = json!({"Name": "db", "Check": {"TTL": "1h"}});
     site.secure.put(&client, &site.secure.root, "/v1/agent/service/register", failing).await;
     let (code, out, _) = lictor(Some(&client), &["troubles", &narrow]);

@@ -170,7 +170,11 @@ async fn the_failure_of_a_proxy_is_that_of_its_service() {
         "{out}"
     );
     // On a busy machine, the server reports for a while that it lacks CPU time.
-    until("no other trouble", async || (!shop.command("doctor meshed").1.contains("Other parts")).then_some(())).await;
+    until("no other trouble", async || {
+        let (code, out) = shop.command("doctor meshed");
+        (code == 2 && out.contains("refused") && !out.contains("Other parts")).then_some(())
+    })
+    .await;
 
     // The verdict needs no permission for the proxies, but their output does.
     let rules = r#"service "meshed" { policy = "read" } node_prefix "" { policy = "read" }"#;

@@ -136,6 +136,8 @@ async fn rows_stay_under_the_focus(site: &Site<'_>, browser: &mut Browser) {
 }
 
 async fn servers_fail(site: &mut Site<'_>, browser: &mut Browser) {
+    // The earlier writes may have left the period that the view of changes shows.
+    site.put("kv/config/web/workers", json!("81")).await;
     let frozen = if site.cluster.leader(&site.servers).await == 1 { 2 } else { 1 };
     browser.press("6");
     site.servers[frozen].signal(Signal::SIGSTOP);

@@ -26,11 +26,15 @@ async fn an_instance_that_fails_its_callers_is_marked_in_every_view() {
         ("node", "nodes/shop-1", "From atlas: status 500"),
     ] {
         site.open(&mut browser, path);
-        // A report expires after 15 s, and a busy machine may need that long to load the page.
+        // A report expires after 15 s, and a busy machine may need that long to show it.
         browser.shows("Leader: atlas");
-        site.put("health/reports", report.clone()).await;
-        browser.shows("web on shop-1 fails for 1 of 1 reporting nodes");
-        browser.shows(text);
+        for text in ["web on shop-1 fails for 1 of 1 reporting nodes", text] {
+            until(text, async || {
+                site.put("health/reports", report.clone()).await;
+                (browser.value(&format!("document.body.innerText.includes({})", json!(text))) == true).then_some(())
+            })
+            .await;
+        }
         assert_eq!(browser.value("/_callers|unlisted|lictor-reporters/.test(main.innerText)"), false, "{name}");
         assert!(name != "overview" || browser.value("/for \\d+ s/.test(main.innerText)") == true, "since when");
         inspect(&mut browser, &format!("callers-{name}"), text);

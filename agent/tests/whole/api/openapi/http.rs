@@ -1,8 +1,8 @@
 //! Requests as raw bytes, because some of them cannot be sent by a regular client.
 
+use crate::support::cluster::TIMEOUT;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use std::net::Ipv4Addr;
-use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -69,9 +69,7 @@ impl Request {
             let send = async { drop(writes.write_all(&request).await) };
             tokio::join!(receive(&mut reads), send).0
         };
-        tokio::time::timeout(Duration::from_secs(10), exchange)
-            .await
-            .map_err(|_late| "no answer within 10 s".to_owned())?
+        tokio::time::timeout(TIMEOUT, exchange).await.map_err(|_late| format!("no answer within {TIMEOUT:?}"))?
     }
 }
 
