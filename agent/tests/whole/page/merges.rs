@@ -40,7 +40,7 @@ async fn revoked_policies_stay_revoked(site: &Site<'_>, browser: &mut Browser) {
     let token = site.put("acl/token", json!({"Policies": [{"Name": "global-management"}, {"Name": "lim"}]})).await;
     let path = format!("token/{}", token["AccessorID"].as_str().unwrap());
     site.open(browser, &format!("access/{path}?edit"));
-    browser.fill("[value=lim]", "team-shop");
+    browser.fill("input[value=lim]", "team-shop");
     site.put(&format!("acl/{path}"), json!({})).await;
     keep_edit(browser, "+ policy team-shop");
     let policies = site.get(&format!("acl/{path}")).await["Policies"].take();
