@@ -24,11 +24,15 @@ fn finding<'a>(report: &'a Value, name: &str) -> Option<&'a Value> {
     report["Findings"].as_array().unwrap().iter().find(|finding| finding["Name"] == name)
 }
 
+async fn pause() {
+    // Each attempt starts a process, which would keep a core busy without a pause.
+    tokio::time::sleep(Duration::from_millis(500)).await;
+}
+
 /// Waits until `doctor` names this cause, and returns its text.
 async fn named(agent: &Agent, args: &[&str], name: &str) -> String {
     until(&format!("{name} at {}", agent.name), async || {
-        // Each attempt starts a process, which would keep a core busy without a pause.
-        tokio::time::sleep(Duration::from_millis(500)).await;
+        pause().await;
         let (code, report) = doctor(Some(agent), args);
         let mut findings = report["Findings"].as_array().unwrap().iter();
         let is_here = |finding: &Value| finding["Node"] == "" || finding["Node"] == agent.name.as_str();
@@ -41,8 +45,7 @@ async fn named(agent: &Agent, args: &[&str], name: &str) -> String {
 
 async fn healthy(agent: &Agent, args: &[&str]) {
     until(&format!("no problem at {}", agent.name), async || {
-        // Each attempt starts a process, which would keep a core busy without a pause.
-        tokio::time::sleep(Duration::from_millis(500)).await;
+        pause().await;
         let (code, report) = doctor(Some(agent), args);
         eprintln!("{report}");
         (code == 0).then_some(())
@@ -53,7 +56,7 @@ async fn healthy(agent: &Agent, args: &[&str]) {
 /// Waits until `troubles` has nothing to report. On a busy machine, a server reports for a while that it lacks CPU time.
 async fn all_is_well(agent: &Agent, token: &str) {
     until(&format!("no trouble at {}", agent.name), async || {
-        tokio::time::sleep(Duration::from_millis(500)).await;
+        pause().await;
         (lictor(Some(agent), &["troubles", token]) == (0, "All is well\n".to_owned(), String::new())).then_some(())
     })
     .await;
