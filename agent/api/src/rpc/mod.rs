@@ -83,12 +83,15 @@ pub const REPLICA: &str = "/replica";
 pub const ENVELOPE_MAX: usize = COMMAND_BYTES_MAX + (1 << 20);
 /// Maximum size of one forwarded call or answer in bytes.
 pub const CALL_MAX: usize = 256 << 20;
-/// Maximum size of a request or a response beside a subscription, whose heartbeats it would delay on a slow link.
+/// Maximum size of a request or a response on a shared connection. On a slow link, a larger one would delay the
+/// subscription's heartbeats, or keep it from opening.
 pub const SHARED_BODY_MAX: usize = 32 << 10;
 /// Returns the body of the request.
 pub const ECHO: &str = "/echo";
 /// The optional header of `/hello` that names the cluster of a client agent.
 pub const LINEAGE: &str = "x-lictor-lineage";
+/// The header of `/hello` that marks a [shared connection](transport::ConnectionKind::Shared).
+pub const SHARED: &str = "x-lictor-shared";
 /// The header of `/settings` by which a machine is recognized when it retries: a random id.
 pub const MACHINE: &str = "x-lictor-machine";
 /// The optional header of responses that names the server's leader, by the address of its server port.

@@ -238,6 +238,9 @@ impl Client {
             if let Some(lineage) = lineage.and_then(|lineage| lineage.to_string().try_into().ok()) {
                 hello.headers_mut().insert(rpc::LINEAGE, lineage);
             }
+            if kind == ConnectionKind::Shared {
+                hello.headers_mut().insert(rpc::SHARED, HeaderValue::from_static("true"));
+            }
             hello
         };
         let response =

@@ -3,6 +3,7 @@
 use crate::support::cluster::{Agent, Cluster, until, write};
 use crate::support::dig;
 use crate::support::relay::relay;
+use futures_util::future::join_all;
 use hickory_proto::op::{Message, ResponseCode};
 use hickory_proto::rr::RecordType;
 use hickory_proto::rr::rdata::opt::EdnsCode;
@@ -87,14 +88,13 @@ async fn a_known_service_is_found_through_the_death_of_all_servers_and_a_restart
     .await;
 }
 
+/// The server port opens late, so that look-ups usually get a connection while the subscription is in its backoff.
 #[tokio::test]
 async fn a_large_service_arrives_over_a_slow_link() {
     let cluster = Cluster::new();
     let server = cluster.agent(1, "server1", &["-server", "-bootstrap", &format!("-advertise={}", cluster.ip(101))]);
     cluster.up(&server).await;
-    for port in [8300, 8301] {
-        relay(cluster.ip(101), server.ip, port, Some(50_000)).await;
-    }
+    relay(cluster.ip(101), server.ip, 8301, None).await;
     for node in 0..30 {
         let meta: BTreeMap<_, _> = (0..30).map(|key| (format!("k{key}"), format!("{node}-{key:0>500}"))).collect();
         let body =
@@ -102,9 +102,13 @@ async fn a_large_service_arrives_over_a_slow_link() {
         assert_eq!(cluster.put(&server, "/v1/catalog/register", body.to_string()).await.unwrap().0, 200);
     }
     let client = cluster.client(4);
+    until("a failed connection", async || client.log().contains("No connection to a server").then_some(())).await;
+    relay(cluster.ip(101), server.ip, 8300, Some(50_000)).await;
     let resolve =
         async || dig::resolve(client.ip, WEB, RecordType::A).await.filter(|(code, _)| *code != ResponseCode::ServFail);
-    assert_eq!(until("the service", resolve).await, (ResponseCode::NoError, vec!["10.0.0.1".to_owned()]));
+    for answer in join_all((0..8).map(|_| until("the service", resolve))).await {
+        assert_eq!(answer, (ResponseCode::NoError, vec!["10.0.0.1".to_owned()]));
+    }
 }
 
 /// The number of TCP connections from an agent's address to any server port.

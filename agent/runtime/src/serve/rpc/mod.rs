@@ -103,8 +103,8 @@ pub(super) struct Connection {
     socket: ArcSwapOption<Socket>,
     pacer: Pacer,
     slot: Slot,
-    /// Whether the connection carries the subscription of an agent whose home is this server.
-    is_home: AtomicBool,
+    /// Whether the connection carries a client agent's subscription, or may do so later.
+    is_shared: AtomicBool,
     /// Has a receiver for each restore that the connection carries.
     restores: watch::Sender<()>,
 }
@@ -194,10 +194,10 @@ async fn connection(
 
     let batched = Arc::new(Semaphore::new(STREAMS_MAX as usize));
     let pacer = Pacer::default();
-    let is_home = AtomicBool::new(false);
+    let is_shared = AtomicBool::new(false);
     let restores = watch::Sender::new(());
     let connection =
-        Arc::new(Connection { dispatcher, caller, session, bytes, batched, socket, pacer, slot, is_home, restores });
+        Arc::new(Connection { dispatcher, caller, session, bytes, batched, socket, pacer, slot, is_shared, restores });
     let Connection { caller, session, .. } = &*connection;
 
     let service = service_fn({
@@ -295,8 +295,8 @@ impl Connection {
         Ok(rpc::decode_request(&body)?)
     }
 
-    /// Serves a single request. `None` if a large response would delay this connection's subscription, so that the
-    /// agent must repeat the request on another connection.
+    /// Serves a single request. `None` if the response is too large for a shared connection, so that the agent must
+    /// repeat the request on another.
     async fn unary(&self, request: Unary, body: Incoming) -> Result<Option<Message>, PortError> {
         let Some((body, _permit)) = self.read(body, request.body_max()).await? else {
             admission::refuse_upload(&*self.dispatcher, self.caller.name()).await;
@@ -305,9 +305,7 @@ impl Connection {
         let may_move = request.may_move(&body);
         let response = self.serve(request, body).await?;
         let is_large = response.0.iter().map(Bytes::len).sum::<usize>() > SHARED_BODY_MAX;
-        // Read last, since a subscription may have begun meanwhile.
-        let is_home = self.is_home.load(Ordering::Relaxed);
-        Ok(if is_large && may_move && is_home { None } else { Some(response) })
+        Ok(if is_large && may_move && self.is_shared.load(Ordering::Relaxed) { None } else { Some(response) })
     }
 
     pub(super) async fn serve(&self, request: Unary, body: Bytes) -> Result<Message, PortError> {
@@ -354,6 +352,10 @@ async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Resu
     let machine = machine.filter(|id| !id.is_nil());
     if let Some(lineage) = request.headers().get(LINEAGE).and_then(|text| Lineage::parse(text.to_str().ok()?)) {
         caller.set_lineage(lineage);
+    }
+    // An agent of 0.4.0 does not send the header.
+    if request.headers().contains_key(rpc::SHARED) || matches!(endpoint, Endpoint::Subscribe) {
+        connection.is_shared.store(true, Ordering::Relaxed);
     }
     let body = request.into_body();
     Ok(match endpoint {
@@ -410,7 +412,6 @@ async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Resu
         Endpoint::Subscribe => {
             let admitted = admission::start(&**dispatcher, Class::Subscription, caller.name()).await;
             admitted.inspect_err(|_busy| caller.cancel_subscription())?;
-            connection.is_home.store(true, Ordering::Relaxed);
             let connection = Arc::clone(connection);
             let heartbeat = move |view: &_| connection.caller.heartbeat(&*connection.dispatcher, view);
             streamed(subscription::serve(body, heartbeat, dispatcher).await?)
