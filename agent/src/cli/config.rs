@@ -2,7 +2,7 @@
 
 use super::args::{flag_value, flag_values, is_on, operands, text};
 use super::services::configure::{KIND, SETTINGS, at_primary};
-use super::verb::{CommandError, Environment, Output};
+use super::verb::{CommandError, Environment, Output, warning_lines};
 use super::{Verb, client, data, format, table};
 use clap::{Arg, ArgMatches, Command, value_parser};
 use lictor_base::json::Members;
@@ -135,7 +135,7 @@ fn keep_settings(entry: &mut Value, stored: &Value) -> String {
 
 /// The line for standard error, if the agent has warned about a written entry.
 pub(super) fn warning(response: &Response) -> String {
-    response.header("x-lictor-warning").map(|text| format!("Warning: {text}\n")).unwrap_or_default()
+    warning_lines(response.header("x-lictor-warning"))
 }
 
 fn read_arguments(command: Command) -> Command {

@@ -1,7 +1,7 @@
 //! `validate`: reads the configuration as the agent would, but starts nothing.
 
 use super::os::{self, host};
-use super::verb::{CommandError, Environment, Output};
+use super::verb::{CommandError, Environment, Output, warning_lines};
 use super::{agent, argv, watches};
 use crate::cli::args::text;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
@@ -93,7 +93,7 @@ fn arguments_of(pid: u32) -> Result<AgentArgs, CommandError> {
 }
 
 fn check(args: &AgentArgs, here: &Host, quiet: bool) -> Result<Output, CommandError> {
-    let stderr = warnings(args, here)?.iter().map(|warning| format!("Warning: {warning}\n")).collect();
+    let stderr = warning_lines(warnings(args, here)?);
     // An invalid bootstrap config entry is an error here, although an agent would start without the entry.
     let loaded = [&Host::any(), here].into_iter().find_map(|host| config::load(args, host).ok());
     if let Some(problem) = loaded.as_ref().and_then(|loaded| loaded.mesh_bootstrap.problems.first()) {

@@ -157,6 +157,11 @@ impl Environment {
     }
 }
 
+/// The text of warnings for standard error, one on each line.
+pub(crate) fn warning_lines(warnings: impl IntoIterator<Item: std::fmt::Display>) -> String {
+    warnings.into_iter().map(|warning| format!("Warning: {warning}\n")).collect()
+}
+
 /// Catches the signals that stop a long-running command. An uncaught SIGQUIT would dump core, with the ACL token.
 pub(crate) fn stop_signals() -> Result<Signals, CommandError> {
     Signals::new(&[Signal::SIGINT, Signal::SIGTERM, Signal::SIGQUIT]).map_err(CommandError::no_signals)

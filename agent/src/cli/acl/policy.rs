@@ -8,7 +8,7 @@ use super::{
 use crate::cli::apply::users;
 use crate::cli::client::{self, Client, escape};
 use crate::cli::data;
-use crate::cli::verb::{CommandError, Environment, Output};
+use crate::cli::verb::{CommandError, Environment, Output, warning_lines};
 use clap::{Arg, ArgMatches, Command};
 use lictor_api::acl::rules::Rules;
 use lictor_config::flags::switch;
@@ -54,7 +54,7 @@ pub(crate) fn ignored_rules(rules: &str) -> Vec<String> {
 }
 
 fn warnings(policy: &Policy) -> String {
-    ignored_rules(policy.rules.as_deref().unwrap_or_default()).iter().map(|text| format!("Warning: {text}\n")).collect()
+    warning_lines(ignored_rules(policy.rules.as_deref().unwrap_or_default()))
 }
 
 fn by_id(client: &Client, start: &str) -> Result<String, CommandError> {

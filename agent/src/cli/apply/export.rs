@@ -9,7 +9,7 @@ use super::scope::Scope;
 use crate::cli::args::{flag_values, selector};
 use crate::cli::client;
 use crate::cli::progress::Progress;
-use crate::cli::verb::{CommandError, Environment, Output};
+use crate::cli::verb::{CommandError, Environment, Output, warning_lines};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use lictor_base::cause::cause;
@@ -109,9 +109,8 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     }
     write_all(directory, &documents).map_err(CommandError::refused)?;
 
-    let stderr = warnings.iter().map(|warning| format!("Warning: {warning}\n")).collect();
     Ok(Output {
-        stderr,
+        stderr: warning_lines(warnings),
         ..Output::line(format_args!("Exported {} to {}", counted(documents.len(), "document"), directory.display()))
     })
 }

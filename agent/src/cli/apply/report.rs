@@ -9,7 +9,7 @@ use super::plan::{Plan, Step};
 use super::scope::Scope;
 use crate::cli::format::{self, Format};
 use crate::cli::kv::batch::{BATCH_BYTES, BATCH_KEYS, batches, decoded_len};
-use crate::cli::verb::Output;
+use crate::cli::verb::{Output, warning_lines};
 use lictor_base::escape;
 use lictor_catalog::mesh;
 use lictor_config::encoding::base64;
@@ -136,8 +136,8 @@ impl<'a> Report<'a> {
 
     /// The plan, with the warnings and the error on standard error.
     pub(super) fn output(&self, format: Format, code: u8) -> Output {
-        let warnings = self.warnings.iter().map(|warning| format!("Warning: {warning}\n"));
-        let stderr = warnings.chain(self.error.iter().map(|error| format!("{error}\n"))).collect();
+        let mut stderr = warning_lines(&self.warnings);
+        stderr.extend(self.error.iter().map(|error| format!("{error}\n")));
         let shown = if format == Format::Json { format::json(self) } else { Output::text(self.table()) };
         Output { stderr, code, ..shown }
     }

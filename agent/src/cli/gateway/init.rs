@@ -5,7 +5,7 @@ use super::entries::{self, Draft, Entries, Plan, list};
 use super::error::GatewayError;
 use super::{route, selecting_flag, token};
 use crate::cli::args::{flag_value, is_on, repeated_flags, selector, shell_word, text};
-use crate::cli::verb::{CommandError, Environment, Output};
+use crate::cli::verb::{CommandError, Environment, Output, warning_lines};
 use clap::{ArgMatches, Command, value_parser};
 use lictor_base::list::examples;
 use lictor_catalog::acme::LETS_ENCRYPT;
@@ -174,7 +174,7 @@ fn acme_notes(entries: &Entries, table: &Table) -> String {
         Ok(automatic) => automatic.obstacles(table),
         Err(error) => vec![format!("whether the servers can store certificates was not checked: {error}")],
     };
-    let mut notes: String = obstacles.iter().map(|obstacle| format!("Warning: {obstacle}\n")).collect();
+    let mut notes = warning_lines(&obstacles);
     if obstacles.is_empty() && !table.listeners.contains_key(&CHALLENGE_PORT) {
         notes += "The CA connects to port 80 of each host, so a load balancer must lead that to the gateway.\n";
     }

@@ -3,6 +3,7 @@
 use super::selecting_flag;
 use crate::cli::client::{Client, ClientError, HiddenRows, NO_CALLER};
 use crate::cli::doctor::chain;
+use crate::cli::verb::warning_lines;
 use lictor_api::http::wire::argument;
 use lictor_catalog::mesh::gateway::Report;
 use lictor_catalog::model::{ServiceKind, Status};
@@ -68,7 +69,7 @@ pub(super) fn obstacles(client: &Client, gateway: &str, service: &str) -> String
         Ok(_) => {}
         Err(error) => warnings.push(format!("whether the gateway runs was not checked: {error}")),
     }
-    warnings.iter().map(|warning| format!("Warning: {warning}\n")).collect()
+    warning_lines(warnings)
 }
 
 /// A warning, unless intentions allow the gateway's calls or decide about each request.

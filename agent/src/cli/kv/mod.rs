@@ -7,7 +7,7 @@ pub(crate) mod get;
 pub(crate) mod import;
 pub(crate) mod put;
 
-use super::verb::CommandError;
+use super::verb::{CommandError, warning_lines};
 use super::{client, data};
 use serde::Serialize;
 
@@ -63,7 +63,7 @@ fn ambiguity(name: &str, neighbour: &str) -> String {
 
 /// A line for each of these locked keys, which says what was done with it.
 fn lock_warning<'a>(effect: &str, keys: impl Iterator<Item = &'a str>) -> String {
-    keys.map(|key| format!("Warning: {effect} {key:?}, since it belongs to a held lock\n")).collect()
+    warning_lines(keys.map(|key| format!("{effect} {key:?}, since it belongs to a held lock")))
 }
 
 /// One line for each key.

@@ -7,7 +7,7 @@ pub(super) mod restore;
 use super::client;
 use super::format::{self, Format};
 use super::progress::Progress;
-use super::verb::{CommandError, Environment, Output};
+use super::verb::{CommandError, Environment, Output, warning_lines};
 use crate::backup::download;
 use crate::cli::args::text;
 use clap::{Arg, ArgMatches, Command};
@@ -125,7 +125,7 @@ pub(crate) fn save(matches: &ArgMatches, environment: &Environment) -> Result<Ou
         download::SaveError::Request(error) => CommandError::context("Error requesting snapshot")(error),
         other => CommandError::refused(other),
     })?;
-    let stderr = if saved.may_be_outdated { format!("Warning: {}\n", download::OUTDATED) } else { String::new() };
+    let stderr = warning_lines(saved.may_be_outdated.then_some(download::OUTDATED));
     Ok(Output { stderr, ..Output::line(format_args!("Saved and verified snapshot to index {}", saved.index)) })
 }
 

@@ -5,7 +5,7 @@ use crate::cli::args::{flag_value, is_on, selector, shell_word};
 use crate::cli::client::{self, Client, ClientError};
 use crate::cli::progress::Progress;
 use crate::cli::table;
-use crate::cli::verb::{CommandError, Environment, Output};
+use crate::cli::verb::{CommandError, Environment, Output, warning_lines};
 use clap::{ArgMatches, Command};
 use lictor_api::http::wire::restore::{RestoreChange, RestoreSummary};
 use lictor_client::Request;
@@ -145,7 +145,7 @@ fn describe(matches: &ArgMatches, headers: &HeaderMap, body: &[u8], success: &st
         );
         stderr += &changes;
     }
-    stderr.extend(header("x-lictor-warning").map(|warning| format!("Warning: {warning}\n")));
+    stderr += &warning_lines(header("x-lictor-warning"));
 
     let stdout = match is_on(matches, "dry-run") {
         true => format!("{changes}{report}This was a dry run, and nothing was changed\n"),
