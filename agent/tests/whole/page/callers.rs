@@ -3,7 +3,16 @@
 use super::{Browser, Site, browser, inspect};
 use crate::support::cluster::{Cluster, until};
 use crate::support::dig;
-use serde_json::json;
+use serde_json::{Value, json};
+
+/// Repeats a report until the page shows `text`. Reports expire after 15 or 30 s, and a busy machine may need that long.
+async fn report_until(site: &Site<'_>, path: &str, report: &Value, browser: &mut Browser, text: &str) {
+    until(text, async || {
+        site.put(path, report.clone()).await;
+        (browser.value(&format!("document.body.innerText.includes({})", json!(text))) == true).then_some(())
+    })
+    .await;
+}
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium and axe-core: install Chromium, run .ci/lint/run, and pass --ignored"]
@@ -26,14 +35,9 @@ async fn an_instance_that_fails_its_callers_is_marked_in_every_view() {
         ("node", "nodes/shop-1", "From atlas: status 500"),
     ] {
         site.open(&mut browser, path);
-        // A report expires after 15 s, and a busy machine may need that long to show it.
         browser.shows("Leader: atlas");
         for text in ["web on shop-1 fails for 1 of 1 reporting nodes", text] {
-            until(text, async || {
-                site.put("health/reports", report.clone()).await;
-                (browser.value(&format!("document.body.innerText.includes({})", json!(text))) == true).then_some(())
-            })
-            .await;
+            report_until(&site, "health/reports", &report, &mut browser, text).await;
         }
         assert_eq!(browser.value("/_callers|unlisted|lictor-reporters/.test(main.innerText)"), false, "{name}");
         assert!(name != "overview" || browser.value("/for \\d+ s/.test(main.innerText)") == true, "since when");
@@ -53,17 +57,13 @@ async fn a_failing_call_appears_and_disappears() {
     site.open(&mut browser, "services/api");
     browser.shows("No sidecar has reported calls");
 
-    // A report expires after 30 s, and a busy machine may need that long for the inspection.
     let report = async |undelivered: u32, browser: &mut Browser, text: &str| {
         let calls = json!({
             "Service": "api", "Subset": "<b>v2</b>", "Calls": 120, "Undelivered": undelivered,
             "LastFailure": "no healthy instance",
         });
-        until(text, async || {
-            site.put("health/traffic", json!({"Service": "web", "WindowMs": 60_000, "Targets": [calls]})).await;
-            (browser.value(&format!("main.innerText.includes({})", json!(text))) == true).then_some(())
-        })
-        .await;
+        let report = json!({"Service": "web", "WindowMs": 60_000, "Targets": [calls]});
+        report_until(&site, "health/traffic", &report, browser, text).await;
     };
     report(90, &mut browser, "75 % of calls fail").await;
     report(90, &mut browser, "Calls undelivered").await;
