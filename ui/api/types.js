@@ -127,7 +127,7 @@
  * @property {string[]} [AskedBy] Dependent services.
  * @property {string[]} [ProbablyAskedBy] The services in `AskedBy` whose dependence is only inferred.
  * @property {string[]} [AskedFrom] Dependent nodes.
- * @property {number} [Omitted] How many of those services and nodes only the first trouble of its subject lists.
+ * @property {number} [Omitted] How many more services and nodes another trouble of its subject lists.
  * @property {boolean} [Local] Whether it is a condition of the agent that responds.
  */
 
