@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 async fn report_until(site: &Site<'_>, path: &str, report: &Value, browser: &mut Browser, text: &str) {
     until(text, async || {
         site.put(path, report.clone()).await;
-        (browser.value(&format!("document.body.innerText.includes({})", json!(text))) == true).then_some(())
+        (browser.value(&format!("main.innerText.includes({})", json!(text))) == true).then_some(())
     })
     .await;
 }
