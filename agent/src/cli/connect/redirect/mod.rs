@@ -7,7 +7,7 @@ mod rules;
 use crate::cli::args::{flag_value, is_on, text, texts};
 use crate::cli::client::{self, Client};
 use crate::cli::os::netns::{Namespace, port_range};
-use crate::cli::verb::{CommandError, Environment, Output};
+use crate::cli::verb::{CommandError, Environment, Output, warning_lines};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgMatches, Command, value_parser};
 use impact::Impact;
@@ -126,7 +126,7 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let impact = Impact::of(&rules, &namespace);
     warnings.extend(impact.on_checks(own_agent.as_ref()));
     warnings.extend(impact.on_ports());
-    let stderr = warnings.iter().flat_map(|warning| ["Warning: ", warning, "\n"]).collect();
+    let stderr = warning_lines(warnings);
     Ok(Output { stderr, ..execute(rules.to_string(), "applied")? })
 }
 
